@@ -330,7 +330,7 @@ pub(crate) mod tests {
             calls: 200,
             edges,
             handlers: Vec::new(),
-            foreign: None,
+            external: None,
         }
     }
 

@@ -15,7 +15,7 @@ use cleave_protocol::{HandlerName, QueueName, SpanId, TraceId};
 pub use self::trace_view::{TraceView, ViewMode};
 use crate::activity::Subject;
 use crate::edge_costs::Sort;
-use crate::foreign::plan::Plan;
+use crate::external::plan::Plan;
 use crate::map::Move;
 use crate::message_search::MessageSearch;
 use crate::period::Period;
@@ -73,9 +73,9 @@ pub struct MapUrl {
     pub hidden: BTreeSet<HandlerName>,
     /// Text in the search field.
     pub find: String,
-    /// Period of the traces of foreign services. With one, the page shows only these services.
+    /// Period of the traces of external services. With one, the page shows only these services.
     pub period: Period,
-    /// Changes of foreign services to predict.
+    /// Changes of external services to predict.
     pub plan: Plan,
 }
 
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn plans_for_foreign_services_round_trip() {
+    fn plans_for_external_services_round_trip() {
         let planned = MapUrl {
             period: Period::Between(Some(3), Some(7)),
             plan: Plan::parse(|_| Some("库存,a+b & c".to_owned())),

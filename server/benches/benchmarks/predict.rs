@@ -3,7 +3,7 @@
 //! Each prediction runs as a user would start it, with `--run`. The first one only has the server's built-in estimate of
 //! calls between processes. The later ones know the calls of the earlier placements, but not those of their own.
 
-mod foreign;
+mod external;
 
 use std::process::{Command, Stdio};
 
@@ -38,10 +38,10 @@ const PREDICTIONS: [([&str; 2], [&str; 2]); 5] = [
 /// Runs the benchmarks of `predict`. `only` selects those for trace files by the beginning of their names.
 pub fn rows(only: &str) -> Vec<Row> {
     match only {
-        "foreign" => foreign::error_rows(),
-        "size" => foreign::size_rows(),
+        "external" => external::error_rows(),
+        "size" => external::size_rows(),
         _ => {
-            let all = [handler_rows(), foreign::error_rows(), foreign::size_rows()]
+            let all = [handler_rows(), external::error_rows(), external::size_rows()]
                 .into_iter()
                 .flatten();
             all.filter(|row| row.name.starts_with(only)).collect()

@@ -150,7 +150,7 @@ fn received() -> Row {
         let spans: Vec<Span> = ids.flat_map(|id| spans::request(id.into())).collect();
         let mut data = otlp::traces_data(&spans);
         let groups = data.resource_spans.iter_mut().flat_map(|of| &mut of.scope_spans);
-        // Spans of a foreign library, which keep all their attributes.
+        // Spans of an external library, which keep all their attributes.
         groups
             .filter_map(|group| group.scope.as_mut())
             .for_each(|scope| scope.name = "other".to_owned());

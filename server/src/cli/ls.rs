@@ -1,13 +1,13 @@
 //! The tables of handlers, nodes, edges and queues, and the hidden `cleave ls`, which prints any of them.
 
-mod foreign_edges;
+mod external_edges;
 
 use clap::{Args, ValueEnum};
 use cleave_common::text::escape;
 use cleave_protocol::Grants;
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::foreign_edges::ForeignEdgesQuery;
+use cleave_protocol::api::external_edges::ExternalEdgesQuery;
 use cleave_protocol::api::handlers::{Handler, HandlerState, describe_unsupported};
 use cleave_protocol::api::nodes::Node;
 use cleave_protocol::api::queues::Queue;
@@ -35,16 +35,16 @@ pub(super) struct LsArgs {
 #[derive(Debug, Args)]
 pub(super) struct EdgesArgs {
     /// Only the edges of external services, which run outside Cleave. --json lists them only with this option
-    #[arg(long)]
-    foreign: bool,
+    #[arg(long = "foreign")]
+    external: bool,
 
     /// Only external edges in traces that started after this: an age such as `10m`, or a time such as
     /// `2026-11-22T09:30:00Z`
-    #[arg(long, value_name = "WHEN", value_parser = parse_time, requires = "foreign")]
+    #[arg(long, value_name = "WHEN", value_parser = parse_time, requires = "external")]
     since: Option<u64>,
 
     /// Only external edges in traces that started before this
-    #[arg(long, value_name = "WHEN", value_parser = parse_time, requires = "foreign")]
+    #[arg(long, value_name = "WHEN", value_parser = parse_time, requires = "external")]
     until: Option<u64>,
 
     #[command(flatten)]
@@ -63,7 +63,7 @@ pub(super) async fn run(args: &LsArgs) -> Result<(), Error> {
     let remote = &args.edges.remote;
     match args.what {
         Resource::Edges => list_edges(&args.edges).await,
-        _ if args.edges.foreign => Err(usage!(
+        _ if args.edges.external => Err(usage!(
             "--foreign applies only to edges; write `cleave edge ls --foreign`"
         )),
         Resource::Handlers => remote.print_list(&endpoints::HANDLERS, handlers).await,
@@ -74,28 +74,28 @@ pub(super) async fn run(args: &LsArgs) -> Result<(), Error> {
 
 pub(super) async fn list_edges(args: &EdgesArgs) -> Result<(), Error> {
     let remote = &args.remote;
-    let query = ForeignEdgesQuery {
+    let query = ExternalEdgesQuery {
         since: args.since,
         until: args.until,
     };
-    let foreign = remote
+    let external = remote
         .client()
         .fetch(&endpoints::FOREIGN_EDGES.query(&query))
         .await?;
-    if args.foreign {
-        return remote.print(&foreign, &foreign_edges::render(&foreign));
+    if args.external {
+        return remote.print(&external, &external_edges::render(&external));
     }
 
-    let foreign = Some(foreign).filter(|foreign| !foreign.services.is_empty());
-    if remote.json && foreign.is_some() {
+    let external = Some(external).filter(|external| !external.services.is_empty());
+    if remote.json && external.is_some() {
         eprint_line("there are also external services; add --foreign to get their edges");
     }
     let own = remote.client().fetch(&endpoints::EDGES).await?.items;
     let mut parts = Vec::new();
-    if foreign.is_none() || !own.is_empty() {
+    if external.is_none() || !own.is_empty() {
         parts.push(edges(&own).render_list() + &policy_decisions(&own));
     }
-    parts.extend(foreign.as_ref().map(foreign_edges::render));
+    parts.extend(external.as_ref().map(external_edges::render));
     remote.print(&own, &parts.join("\n"))
 }
 

@@ -232,7 +232,7 @@ async fn follow(args: &ListArgs) -> Result<(), Error> {
     let printing = async {
         let mut events = client.events().await?;
         let mut earlier = match args.page().await {
-            // A foreign service is unknown until its first trace arrives.
+            // An external service is unknown until its first trace arrives.
             Err(Error::Api(error @ ApiError::Refused(_))) => {
                 eprint_line(&format!("warning: {error}"));
                 Vec::new()
@@ -289,7 +289,7 @@ impl ListArgs {
             ..TraceQuery::default()
         };
 
-        // A foreign service and a removed handler are known as long as they have traces.
+        // An external service and a removed handler are known as long as they have traces.
         if pagination::list(&client, names, 1).await?.items.is_empty() {
             handler::check_name(&client, self.handler.as_ref()).await?;
             if let Some(pattern) = &self.edge {

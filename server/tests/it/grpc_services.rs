@@ -229,7 +229,7 @@ fn service_spans(home: &Home, trace_id: &str, count: usize) -> Vec<Span> {
             .is_success()
             .then(|| found.expect::<TraceDetail>().spans);
         let spans = rows.into_iter().flatten().map(|row| row.span);
-        let spans: Vec<Span> = spans.filter(Span::is_external).collect();
+        let spans: Vec<Span> = spans.filter(Span::is_external_call).collect();
         if spans.len() == count { Ok(spans) } else { Err(format!("{spans:?}")) }
     })
 }

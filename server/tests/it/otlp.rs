@@ -98,7 +98,7 @@ fn exports_and_imports_spans_and_traces() {
     let body = json!({"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]});
     let response = Client::new(&address).send(Req::new(Method::POST, "/v1/traces").json(&body));
     assert_eq!((response.status.as_u16(), response.text().as_str()), (200, "{}"));
-    wait_for("the foreign span", || {
+    wait_for("the external span", || {
         let detail: Value = home.api.get(&format!("/api/v1/traces/{id}"));
         let spans = detail["spans"].as_array().map(Vec::len);
         (spans == Some(4)).then_some(()).ok_or_else(|| detail.to_string())

@@ -321,7 +321,7 @@ fn waiting_span(spans: &[SpanFacts], parents: &[Option<usize>], index: usize) ->
     let span = &spans[index];
     let direct = parents[index].filter(|_| span.kind != SpanKind::Consumer)?;
     let is_own_call =
-        span.kind == SpanKind::Client && spans[direct].kind != SpanKind::Client && !span.is_foreign;
+        span.kind == SpanKind::Client && spans[direct].kind != SpanKind::Client && !span.is_external;
     if span.is_entered_from(&spans[direct]) && !is_own_call {
         let is_awaited = spans[direct].kind != SpanKind::Producer && !is_streamed(span, &spans[direct]);
         let child = Child {

@@ -223,7 +223,7 @@ fn describe(span: &Span) -> (u32, Role) {
     let mut hasher = DefaultHasher::new();
     (&span.handler, &span.name).hash(&mut hasher);
     let role = match span.kind {
-        _ if span.is_external() => Role::External,
+        _ if span.is_external_call() => Role::External,
         SpanKind::Internal => Role::Work,
         _ => Role::Call,
     };

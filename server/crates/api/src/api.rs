@@ -125,7 +125,7 @@ fn node_routes() -> Router<AppState> {
         .serve(endpoints::RECORDED_CALLS_IN_PACKAGE, recorded_calls::list)
         .serve(endpoints::MEASURE_CALL, call_measurements::measure)
         .serve(endpoints::EDGES, edges::list)
-        .serve(endpoints::FOREIGN_EDGES, edges::foreign)
+        .serve(endpoints::FOREIGN_EDGES, edges::external)
         .serve(endpoints::SET_DELIVERY, edges::set_delivery)
         .serve(endpoints::EDGE_COSTS, edge_costs::show)
         .serve(endpoints::EDGE_HISTORY, map::history)

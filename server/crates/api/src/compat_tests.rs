@@ -12,7 +12,7 @@ use super::test_harness::{Harness, TestResponse, request};
 
 const TRACE: &str = "5b8efff798038103d269b633813fc60c";
 
-/// Starts a harness with a stored trace of a foreign service and of Cleave. Returns the second in which the trace
+/// Starts a harness with a stored trace of an external service and of Cleave. Returns the second in which the trace
 /// began.
 async fn harness_with_traces() -> (Harness, String) {
     let harness = Harness::open().await;

@@ -29,7 +29,7 @@ mod edge_list;
 mod error;
 mod events;
 pub mod experiments;
-mod foreign_edge_cache;
+mod external_edge_cache;
 #[cfg(test)]
 mod heatmap_tests;
 #[cfg(test)]

@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::Context;
-use super::foreign_edge_cache::ForeignEdgeCache;
+use super::external_edge_cache::ExternalEdgeCache;
 use super::work_streams::WorkStreams;
 
 /// Cost report of the edges, with the time at which it was computed.
@@ -30,7 +30,7 @@ pub(super) struct AppState {
     pub(super) predicting: Arc<Mutex<()>>,
     /// Recent layouts of the map.
     pub(super) layouts: Arc<LayoutCache>,
-    pub(super) foreign_edges: Arc<ForeignEdgeCache>,
+    pub(super) external_edges: Arc<ExternalEdgeCache>,
     /// Running foreground consumers.
     pub(super) work_streams: Arc<WorkStreams>,
 }
@@ -43,7 +43,7 @@ impl AppState {
             measuring: Arc::default(),
             predicting: Arc::default(),
             layouts: Arc::default(),
-            foreign_edges: Arc::default(),
+            external_edges: Arc::default(),
             work_streams: Arc::default(),
         }
     }

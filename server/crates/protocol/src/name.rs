@@ -1,7 +1,7 @@
 //! Validated names of handlers, nodes, queues, interfaces and functions.
 //!
 //! Names are cheap to clone (`Arc<str>`). A value of these types is always valid, because parsing and deserialization
-//! check it. Only in traces, a `HandlerName` can also be the name of a foreign service (`traced`).
+//! check it. Only in traces, a `HandlerName` can also be the name of an external service (`traced`).
 
 pub mod file_name;
 pub mod traced;

@@ -231,14 +231,14 @@ impl Span {
     }
 
     /// Returns true for a statement of a database, a call to a gRPC service, and for the spans of a TCP connection.
-    pub fn is_external(&self) -> bool {
+    pub fn is_external_call(&self) -> bool {
         self.transport == Some(Transport::External)
     }
 
     /// Returns true for the spans of a TCP connection. Instances keep connections, so equal requests differ in their
     /// number.
     pub fn is_connection(&self) -> bool {
-        self.is_external()
+        self.is_external_call()
             && self
                 .peer
                 .as_ref()

@@ -189,7 +189,7 @@ pub(super) fn close_span(
         record.status = SpanStatus::Err;
     }
     // A gRPC service does not report its own time, so nothing tells the way from the work.
-    if record.is_external() {
+    if record.is_external_call() {
         return;
     }
     record.stages = Some(Stages::Caller(CallerStages {

@@ -3,7 +3,7 @@
 //!
 //! Invariants:
 //! - An exported Cleave span is imported unchanged.
-//! - A foreign span is exported as it arrived, within the counted [`span_limits`].
+//! - An external span is exported as it arrived, within the counted [`span_limits`].
 //!
 //! Not here: the recording of spans (`cleave-call`), and their storage (`cleave-traces`).
 

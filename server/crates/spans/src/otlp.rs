@@ -1,6 +1,6 @@
 //! OTLP: converts request bodies and files to spans as the store keeps them, and back.
 //!
-//! Promises: a span of Cleave that is exported and read again is the same span. A foreign span keeps its data, within
+//! Promises: a span of Cleave that is exported and read again is the same span. An external span keeps its data, within
 //! limits that are counted. No body causes a panic or takes more memory than its budget. Nothing here opens a port:
 //! `http/otlp` is the ingress and `export` the egress. `conventions` maps Cleave's fields to OpenTelemetry's names.
 //!
@@ -31,7 +31,7 @@ pub use budget::{SPANS_MAX, VALUES_MAX};
 pub use incoming::slug::service_slug;
 pub use incoming::{Ingested, SpanConverter, attribute_to_json, handler_name_for_service, printable_name};
 pub use model::TracesData;
-pub use outgoing::{is_foreign, resource_attributes, span_name, traces_data};
+pub use outgoing::{is_external, resource_attributes, span_name, traces_data};
 pub use time::parse_rfc3339;
 
 /// Maximum size of a body after decompression. Senders' batches usually have some hundred spans of one kilobyte.

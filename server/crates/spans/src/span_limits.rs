@@ -1,7 +1,7 @@
 //! Size limits of stored spans. Longer values are truncated and the number of dropped items is recorded. Pure.
 //!
 //! Spans of this system are always within the limits. Spans from other sources can have any size.
-//! The import of OTLP stays within the same limits, including the attributes that preserve a foreign span.
+//! The import of OTLP stays within the same limits, including the attributes that preserve an external span.
 
 use cleave_call::telemetry::fields;
 use cleave_protocol::span::{Attribute, LOG_BYTES_MAX, LOGS_MAX, Value};

@@ -68,8 +68,8 @@ use store::{StringTable, links, sample};
 pub use trace_file::TraceFile;
 use view::detail::run_blocking;
 pub use view::edge_costs::{cost_report, cost_report_for_period};
-use view::foreign_edges::ForeignSumCache;
-pub use view::foreign_traces::ForeignTraces;
+use view::external_edges::ExternalSumCache;
+pub use view::external_traces::ExternalTraces;
 pub use view::full_trace::{FULL_TRACE_SPANS_MAX, FullTrace};
 pub use view::request_samples::RequestSample;
 use view::request_samples::SampleCache;
@@ -181,8 +181,8 @@ struct Inner {
     /// Layouts of traces that were viewed recently.
     layout_cache: LayoutCache,
     sample_cache: SampleCache,
-    foreign_sums: ForeignSumCache,
-    foreign_version: Arc<AtomicU64>,
+    external_sums: ExternalSumCache,
+    external_version: Arc<AtomicU64>,
     change_log: Arc<ChangeLog>,
     /// Results of recent searches.
     scans: Scans,
@@ -255,8 +255,8 @@ impl Traces {
             nodes: Mutex::default(),
             layout_cache: LayoutCache::default(),
             sample_cache: SampleCache::default(),
-            foreign_sums: ForeignSumCache::default(),
-            foreign_version: Arc::clone(&store.foreign_version),
+            external_sums: ExternalSumCache::default(),
+            external_version: Arc::clone(&store.external_version),
             change_log: Arc::clone(&store.change_log),
             scans: Scans::default(),
         }));
@@ -297,7 +297,7 @@ impl Traces {
                 traces.0.layout_cache.evict_unused();
                 traces.0.column_cache.evict_unused();
                 traces.0.sample_cache.requests.evict_unused();
-                traces.0.foreign_sums.evict_unused();
+                traces.0.external_sums.evict_unused();
                 traces.0.scans.evict_unused();
             }
         });

@@ -14,7 +14,7 @@ pub(super) mod blocks;
 pub(super) mod change_log;
 pub(super) mod column_cache;
 pub(super) mod confirmed_time;
-pub(super) mod foreign;
+pub(super) mod external;
 pub(super) mod id_set;
 mod insert;
 pub(super) mod links;
@@ -95,7 +95,7 @@ pub(super) struct Store {
     traces: u64,
     spans: u64,
     /// Increased after each commit that may have changed a trace with spans of other programs.
-    pub(super) foreign_version: Arc<AtomicU64>,
+    pub(super) external_version: Arc<AtomicU64>,
 }
 
 /// Size and content of the store.
@@ -135,7 +135,7 @@ impl Store {
                     next_id,
                     traces,
                     spans,
-                    foreign_version: Arc::default(),
+                    external_version: Arc::default(),
                 };
                 Ok((db, store))
             }
@@ -197,7 +197,7 @@ impl Store {
         written.over_limit += (span_count - spans.len()) as u64;
         let groups = group_by_trace(spans, &numbers);
 
-        let mut changes_foreign = false;
+        let mut changes_external = false;
         let changed = writer.write(Synchronous::Normal, |connection| {
             for (trace_id, _) in &groups {
                 if open.contains(*trace_id) {
@@ -217,9 +217,9 @@ impl Store {
             let mut origins = Vec::new();
             for (trace_id, rows) in &groups {
                 let trace = open.touch(*trace_id);
-                let origin = foreign::Origin::new(trace.id, rows.iter().map(|(span, _)| *span), now_ns);
-                trace.may_be_foreign |= origin.as_ref().is_some_and(|origin| origin.has_foreign);
-                changes_foreign |= trace.may_be_foreign;
+                let origin = external::Origin::new(trace.id, rows.iter().map(|(span, _)| *span), now_ns);
+                trace.may_be_external |= origin.as_ref().is_some_and(|origin| origin.has_external);
+                changes_external |= trace.may_be_external;
                 origins.extend(origin);
                 let before = pending.spans;
                 for rows in rows.chunks(BLOCK_SPANS_MAX) {
@@ -237,7 +237,7 @@ impl Store {
             insert::blocks(connection, &pending.blocks)?;
             insert::links(connection, &pending.links)?;
             update_traces(connection, strings, open, &changed, first_new)?;
-            foreign::mark(connection, &origins)?;
+            external::mark(connection, &origins)?;
             Ok(changed)
         })?;
         self.change_log.record_changed(
@@ -249,8 +249,8 @@ impl Store {
         open.end_batch(written.recorded as usize);
         self.traces += self.next_id.abs_diff(first_new);
         self.spans += written.recorded;
-        self.foreign_version
-            .fetch_add(changes_foreign.into(), Ordering::Release);
+        self.external_version
+            .fetch_add(changes_external.into(), Ordering::Release);
         Ok(written)
     }
 
@@ -322,7 +322,7 @@ impl Store {
             .iter()
             .filter(|(id, _)| *id <= last)
             .fold((0, 0), |(traces, spans), (_, its)| (traces + 1, spans + its));
-        let changes_foreign = foreign::exists_up_to(self.writer.connection(), last)?;
+        let changes_external = external::exists_up_to(self.writer.connection(), last)?;
         let statements = [
             "DELETE FROM blocks WHERE id < (?1 + 1) << 20",
             "DELETE FROM links WHERE trace <= ?",
@@ -335,8 +335,8 @@ impl Store {
                 .try_for_each(|statement| connection.execute(statement, [last]))
         })?;
         self.active.remove_up_to(last);
-        self.foreign_version
-            .fetch_add(changes_foreign.into(), Ordering::Release);
+        self.external_version
+            .fetch_add(changes_external.into(), Ordering::Release);
         self.change_log.record_deleted(last);
         self.traces = self.traces.saturating_sub(deleted.0);
         self.spans = self.spans.saturating_sub(deleted.1);

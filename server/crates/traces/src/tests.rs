@@ -3,7 +3,7 @@
 mod blocks;
 mod edges;
 mod external_calls;
-mod foreign_services;
+mod external_services;
 #[cfg(test)]
 mod golden;
 mod heatmap;

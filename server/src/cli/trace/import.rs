@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::foreign_edges::TimeRange;
+use cleave_protocol::api::external_edges::TimeRange;
 use cleave_protocol::api::traces::Imported;
 use cleave_protocol::format::{count, plural};
 use cleave_spans::otlp::files::paths::{self, FileError};

@@ -20,7 +20,7 @@ const INDENT_MAX: u32 = 12;
 /// Renders a trace.
 pub(super) fn render(detail: &TraceDetail) -> String {
     let summary = &detail.summary;
-    // Foreign traces have no placement.
+    // External traces have no placement.
     let comma = if summary.placement.is_empty() { "" } else { ", " };
     // A status such as 404 fails no span, so nothing else would show it.
     let status = summary.http_status.filter(|status| *status >= 400);
@@ -124,7 +124,7 @@ fn annotation(row: &SpanRow, is_failure_passed_on: bool) -> String {
     let mut remarks = Vec::new();
     let moved = row.moved_ns.map(|ns| duration_f64(ns as f64));
     remarks.extend(moved.map(|by| format!("moved by {by} for clock skew")));
-    let callee = span.peer.as_ref().filter(|_| span.is_external());
+    let callee = span.peer.as_ref().filter(|_| span.is_external_call());
     remarks.extend(callee.map(ToString::to_string));
     remarks.extend(span.text_attribute(DB_QUERY_TEXT).map(ToString::to_string));
     for (label, key) in [("policy", fields::POLICY), ("fault", fields::FAULT)] {
@@ -319,13 +319,13 @@ mod tests {
 
     #[test]
     fn escapes_control_characters_in_names() {
-        let mut foreign = row(1, 0, 100, None);
-        foreign.span.name = Arc::from("\x1b[31mred\nline");
-        foreign.span.status = SpanStatus::Failed {
+        let mut external = row(1, 0, 100, None);
+        external.span.name = Arc::from("\x1b[31mred\nline");
+        external.span.status = SpanStatus::Failed {
             code: cleave_protocol::ErrorCode::Rejected,
             message: "\x1b]0;title\x07".to_owned(),
         };
-        let text = tree(&[foreign]);
+        let text = tree(&[external]);
         assert_eq!(text.lines().count(), 2, "{text}");
         assert!(
             !text.contains(['\x1b', '\x07']) && text.contains("\\u{1b}[31mred\\nline"),

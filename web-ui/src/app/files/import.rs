@@ -14,7 +14,7 @@ use crate::app::components::prose;
 use crate::app::focus::focus;
 use crate::app::navigation::Navigation;
 use crate::app::optional::OptionalSignal;
-use crate::foreign::import_report::ImportReport;
+use crate::external::import_report::ImportReport;
 use crate::format;
 use crate::route::Route;
 

@@ -4,7 +4,7 @@
 //! automatically, and an expanded edge stays expanded.
 
 mod detail;
-mod foreign;
+mod external;
 mod suggestion;
 
 use std::time::Duration;
@@ -187,12 +187,12 @@ pub fn page() -> AnyView {
         address,
         navigation,
     };
-    let foreign = foreign::edges_of(edges.costs);
+    let external = external::edges_of(edges.costs);
     let is_empty = Memo::new(move |_| edges.costs.is_some_and(|costs| costs.edges.is_empty()));
-    let is_foreign = Memo::new(move |_| is_empty.get() && foreign.is_some());
+    let is_external = Memo::new(move |_| is_empty.get() && external.is_some());
     let title = move || {
         edges.costs.with(|costs| match (period.get(), costs.ready()) {
-            (Period::Newest, Some(costs)) if !is_foreign.get() => edge_costs::headline(costs),
+            (Period::Newest, Some(costs)) if !is_external.get() => edge_costs::headline(costs),
             _ => "Edges".to_owned(),
         })
     };
@@ -200,7 +200,7 @@ pub fn page() -> AnyView {
         edges.costs.with(|costs| {
             costs
                 .ready()
-                .filter(|_| !is_foreign.get())
+                .filter(|_| !is_external.get())
                 .map(|costs| edge_costs::coverage(costs, period.get()))
         })
     };
@@ -219,12 +219,12 @@ pub fn page() -> AnyView {
     };
     let choose_period = move |period| edges.edit_address(&|address| address.period = period);
     view! {
-        {badges::page_header(title, about, move || (!is_foreign.get()).then(legend))}
+        {badges::page_header(title, about, move || (!is_external.get()).then(legend))}
         {period_fields::fields(period, "Newest requests", choose_period)}
-        <section class="card flush bill-card" hidden=is_foreign>
+        <section class="card flush bill-card" hidden=is_external>
             {async_state::single(edges.costs, move || fetch_costs(edges.costs, period), data)}
         </section>
-        {foreign::card(foreign, period)}
+        {external::card(external, period)}
     }
     .into_any()
 }

@@ -1,17 +1,17 @@
 //! Map page: handlers on their nodes, calls between them, and problems, live or at a moment of the last hour. Handlers
 //! can be moved between nodes; the page shows the predicted and the measured cost. Faults can be injected into handlers
-//! and edges. Services that do not run in Cleave are in `map/foreign.rs`.
+//! and edges. Services that do not run in Cleave are in `map/external.rs`.
 //!
 //! The address holds the proposed change, the selected moment, the side panel and the hidden handlers. The server
 //! computes the layout. The old layout stays visible until the next one arrives. Past and present use the same data
 //! structures.
 
 mod drawing;
+mod external;
 mod faults;
 mod find_bar;
 mod first_steps;
 mod footer;
-mod foreign;
 mod history_slider;
 mod links;
 mod menu;
@@ -34,8 +34,8 @@ use cleave_protocol::api::placement::PlacementStatus;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
+use self::external::ExternalState;
 use self::first_steps::FirstSteps;
-use self::foreign::ForeignState;
 use self::placement_toggle::PlacementToggle;
 pub use self::traffic::LastChange;
 use self::traffic::Traffic;
@@ -90,11 +90,11 @@ pub struct MapState {
 
 pub fn page() -> AnyView {
     shell::set_title("Map");
-    let services = ForeignState::start();
-    let is_foreign = services.alone();
+    let services = ExternalState::start();
+    let is_external = services.alone();
     (move || {
-        if is_foreign.get() {
-            foreign::page(services)
+        if is_external.get() {
+            external::page(services)
         } else {
             untrack(|| handlers_page(services))
         }
@@ -102,7 +102,7 @@ pub fn page() -> AnyView {
     .into_any()
 }
 
-fn handlers_page(services: ForeignState) -> AnyView {
+fn handlers_page(services: ExternalState) -> AnyView {
     let view = MapState::start();
     let live = view.live;
     let traffic = Traffic::start();
@@ -111,10 +111,10 @@ fn handlers_page(services: ForeignState) -> AnyView {
     let is_loading = services.loading();
     let empty = move || {
         if is_loading.get() {
-            // Foreign services may still replace the instructions.
+            // External services may still replace the instructions.
             return async_state::skeleton();
         }
-        view! { {first_handler(foreign::invitation())} {files().card(None)} }.into_any()
+        view! { {first_handler(external::invitation())} {files().card(None)} }.into_any()
     };
     let shown = move || {
         async_state::single(
@@ -126,7 +126,7 @@ fn handlers_page(services: ForeignState) -> AnyView {
     view! {
         {badges::page_header(move || title(view), move || subtitle(view), stats(view))}
         <div class="map-controls">
-            {placement_toggle::buttons(toggle)} {steps.buttons()} {find_bar::bar(view)} {foreign::import_button()} {app_link(live)}
+            {placement_toggle::buttons(toggle)} {steps.buttons()} {find_bar::bar(view)} {external::import_button()} {app_link(live)}
         </div>
         <div class="map-status">{steps.hint()} {placement_toggle::status(toggle)}</div>
         <div class="map-dock">{placement_change::panel(view)} {traffic::card(live, traffic)}</div>
@@ -142,7 +142,7 @@ fn handlers_page(services: ForeignState) -> AnyView {
         {placement_change::drag_forecast(view)}
         {faults::card(view)}
         {history_slider::card(view)}
-        {foreign::section(services)}
+        {external::section(services)}
         <div class="columns map-foot">
             {footer::recent_traces(live, steps)}
             <div class="stack">{footer::health_card(live, view.health_issues)} {footer::events(view)}</div>

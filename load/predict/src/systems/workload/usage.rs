@@ -34,7 +34,7 @@ impl Workload {
         // The ingress of a node passes each request on to a handler.
         let begins = |span: &&usize| {
             marks[**span].is_view
-                || (!root.facts.is_foreign && trace.spans[**span].service != root.facts.service)
+                || (!root.facts.is_external && trace.spans[**span].service != root.facts.service)
         };
         let owner = marks[*tree.iter().find(begins).unwrap_or(&tree[0])].part;
         if let Some(owner) = owner.filter(|_| root.role != Role::Test) {

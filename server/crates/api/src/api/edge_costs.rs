@@ -8,7 +8,7 @@ use axum::Json;
 use cleave_ingress::blocking::run_blocking;
 use cleave_protocol::api::edge_costs::{EdgeCosts, EdgeCostsQuery};
 use cleave_protocol::api::edges::Edge;
-use cleave_protocol::api::foreign_edges::ForeignEdgesQuery;
+use cleave_protocol::api::external_edges::ExternalEdgesQuery;
 use cleave_protocol::{HandlerName, edge_name};
 use cleave_router::edges::EdgeKey;
 use cleave_traces::{cost_report, cost_report_for_period};
@@ -31,12 +31,12 @@ pub(super) async fn show(
 ) -> JsonResult<EdgeCosts> {
     let EdgeCostsQuery { since, until } = query;
     // This also checks the period.
-    let foreign = app
-        .foreign_edges
-        .get(&app, ForeignEdgesQuery { since, until })
+    let external = app
+        .external_edges
+        .get(&app, ExternalEdgesQuery { since, until })
         .await?;
     Ok(Json(EdgeCosts {
-        foreign: (!foreign.services.is_empty()).then_some(foreign),
+        external: (!external.services.is_empty()).then_some(external),
         ..Arc::unwrap_or_clone(of_handlers(&app, query).await?)
     }))
 }

@@ -4,7 +4,7 @@
 use axum::Json;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::edges::{DeliveryChange, Edge};
-use cleave_protocol::api::foreign_edges::{ForeignEdges, ForeignEdgesQuery};
+use cleave_protocol::api::external_edges::{ExternalEdges, ExternalEdgesQuery};
 use http::StatusCode;
 
 use super::extract::{JsonBody, QueryParams};
@@ -16,11 +16,11 @@ pub(super) async fn list(app: AppState) -> Json<Page<Edge>> {
     single_page(edge_list(&app).await)
 }
 
-pub(super) async fn foreign(
+pub(super) async fn external(
     app: AppState,
-    QueryParams(query): QueryParams<ForeignEdgesQuery>,
-) -> JsonResult<ForeignEdges> {
-    app.foreign_edges.get(&app, query).await.map(Json)
+    QueryParams(query): QueryParams<ExternalEdgesQuery>,
+) -> JsonResult<ExternalEdges> {
+    app.external_edges.get(&app, query).await.map(Json)
 }
 
 pub(super) async fn set_delivery(

@@ -7,7 +7,7 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use cleave_ingress::blocking::run_blocking;
 use cleave_protocol::TraceId;
-use cleave_protocol::api::foreign_edges::TimeRange;
+use cleave_protocol::api::external_edges::TimeRange;
 use cleave_protocol::api::traces::Imported;
 use cleave_spans::otlp::files::{self, Damage, Documents};
 use cleave_spans::otlp::{self, Encoding, Ingested, SpanConverter};
@@ -50,7 +50,7 @@ pub(super) async fn import(app: AppState, request: Request) -> JsonResult<Import
         run_blocking(|| Documents::open(Box::new(std::io::Cursor::new(file)), FILE_BYTES_MAX as u64));
     let documents = opened.await?.map_err(ApiError::invalid)?;
     let imported = store(&app, documents).await;
-    app.foreign_edges.clear().await;
+    app.external_edges.clear().await;
     imported.map(Json)
 }
 

@@ -1,4 +1,4 @@
-//! `predictions`: what merging or splitting foreign services would do, from their stored traces. It changes nothing.
+//! `predictions`: what merging or splitting external services would do, from their stored traces. It changes nothing.
 
 use std::sync::Arc;
 
@@ -56,7 +56,7 @@ async fn answer(app: AppState, request: PredictionRequest) -> Result<Prediction,
 
     let found = app
         .traces
-        .foreign_traces(since, until, TRACES_MAX, SPANS_MAX)
+        .external_traces(since, until, TRACES_MAX, SPANS_MAX)
         .await?;
     let read = found.traces.len() as u64;
     let stored = found.stored;

@@ -1,9 +1,9 @@
-//! The dependency graph: the edges of handlers with all their calls since the start, and those of foreign services with
+//! The dependency graph: the edges of handlers with all their calls since the start, and those of external services with
 //! their calls in stored traces.
 
 use std::collections::BTreeMap;
 
-use cleave_protocol::api::foreign_edges::ForeignEdgesQuery;
+use cleave_protocol::api::external_edges::ExternalEdgesQuery;
 use cleave_spans::otlp::parse_rfc3339;
 use serde_json::{Value, json};
 
@@ -20,11 +20,11 @@ pub(super) async fn list(
     count: fn(u64) -> Value,
 ) -> Result<Vec<Value>, ApiError> {
     let period = period(parameters, app.recorder.clock().now_ms())?;
-    let foreign = app.foreign_edges.get(app, period).await?;
+    let external = app.external_edges.get(app, period).await?;
     let mut counted: BTreeMap<(String, String), u64> = BTreeMap::new();
     for edge in app.edges.snapshot() {
         // A gRPC service that sends spans is one box, with the name in its spans.
-        let service = foreign
+        let service = external
             .services
             .iter()
             .find(|service| service.known_as.as_ref() == Some(&edge.callee));
@@ -34,7 +34,7 @@ pub(super) async fn list(
     let counted = counted.into_iter().map(
         |((parent, child), calls)| json!({ "parent": parent, "child": child, "callCount": count(calls) }),
     );
-    let stored = foreign.edges.iter().map(|edge| {
+    let stored = external.edges.iter().map(|edge| {
         let parent = &edge.caller.name;
         let child = &edge.callee.name;
         json!({ "parent": parent, "child": child, "callCount": count(edge.calls), "source": "stored-traces" })
@@ -42,9 +42,9 @@ pub(super) async fn list(
     Ok(counted.chain(stored).collect())
 }
 
-/// Returns the period of the foreign edges. One that lasts until now has all stored traces: Jaeger's UI cannot ask for
+/// Returns the period of the external edges. One that lasts until now has all stored traces: Jaeger's UI cannot ask for
 /// another, and would never show an import of old ones.
-fn period(parameters: &QueryPairs, now_ms: u64) -> Result<ForeignEdgesQuery, ApiError> {
+fn period(parameters: &QueryPairs, now_ms: u64) -> Result<ExternalEdgesQuery, ApiError> {
     let ms = |name| {
         let text = param_alias(parameters, name, name);
         let parse = |text: &str| {
@@ -65,8 +65,8 @@ fn period(parameters: &QueryPairs, now_ms: u64) -> Result<ForeignEdgesQuery, Api
         .or(time("startTime", "start_time")?.map(|ns| ns / 1_000_000));
     let is_past = until.is_some_and(|until| until.saturating_add(NOW_MS) < now_ms);
     Ok(if is_past {
-        ForeignEdgesQuery { since, until }
+        ExternalEdgesQuery { since, until }
     } else {
-        ForeignEdgesQuery::default()
+        ExternalEdgesQuery::default()
     })
 }

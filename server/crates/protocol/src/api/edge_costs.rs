@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::edges::EdgeQueue;
-use super::foreign_edges::ForeignEdges;
+use super::external_edges::ExternalEdges;
 use crate::name::{HandlerName, InterfaceName};
 use crate::span::CallerStages;
 use crate::transport::{Transport, TransportChoice, TransportOptions};
@@ -38,8 +38,8 @@ pub struct EdgeCosts {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub handlers: Vec<HandlerRequests>,
     /// Edges of external services in the stored traces of the period. Absent if there are no such traces.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub foreign: Option<ForeignEdges>,
+    #[serde(rename = "foreign", default, skip_serializing_if = "Option::is_none")]
+    pub external: Option<ExternalEdges>,
 }
 
 /// Number of analysed requests in which a handler called others or was called.

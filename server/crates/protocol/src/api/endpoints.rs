@@ -140,8 +140,8 @@ endpoints! {
     /// Lists the edges with the counters of their calls.
     EDGES: GET "/edges", View => Page<edges::Edge>;
     /// Returns the external services in stored traces, with their edges and overheads.
-    FOREIGN_EDGES: GET "/edges/foreign", View, query foreign_edges::ForeignEdgesQuery
-        => foreign_edges::ForeignEdges;
+    FOREIGN_EDGES: GET "/edges/foreign", View, query external_edges::ExternalEdgesQuery
+        => external_edges::ExternalEdges;
     /// Makes the calls of an edge direct or queued, until the home node restarts.
     SET_DELIVERY: PUT "/edges/delivery", Operate, body edges::DeliveryChange => ();
     /// Returns what the calls of each edge cost.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::foreign_edges::TimeRange;
+use super::external_edges::TimeRange;
 use crate::name::{HandlerName, NodeName};
 use crate::span::{CallerStages, Span};
 use crate::trace::{SpanId, TraceId};

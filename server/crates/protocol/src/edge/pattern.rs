@@ -66,7 +66,7 @@ pub fn edge_ends(text: &str) -> Option<[&str; 2]> {
 }
 
 impl EdgePattern {
-    /// Parses an edge whose ends can also be foreign services.
+    /// Parses an edge whose ends can also be external services.
     pub fn parse_traced(text: &str) -> Result<Self, InvalidInput> {
         text.parse().or_else(|error| {
             let ends = edge_ends(text).map(|ends| ends.map(HandlerName::parse_traced));

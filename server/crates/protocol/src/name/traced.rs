@@ -1,4 +1,4 @@
-//! Names in traces, where a foreign service takes the place of a handler and keeps its own name: `Cart Service`.
+//! Names in traces, where an external service takes the place of a handler and keeps its own name: `Cart Service`.
 //!
 //! Only [`HandlerName::parse_traced`] and the fields that use these functions accept such a name. Parsing and
 //! deserialization of all other names reject it, so it cannot name a handler, a file or a node.
@@ -7,11 +7,11 @@ use serde::{Deserialize, Deserializer};
 
 use super::{HandlerName, NAME_BYTES_MAX, NameError};
 
-/// Maximum length of the name of a foreign service.
+/// Maximum length of the name of an external service.
 pub const TRACED_NAME_BYTES_MAX: usize = 255;
 
 impl HandlerName {
-    /// Parses the name of a handler or of a foreign service.
+    /// Parses the name of a handler or of an external service.
     pub fn parse_traced(text: &str) -> Result<Self, NameError> {
         if (1..=TRACED_NAME_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control) {
             return Ok(Self(text.into()));
@@ -56,7 +56,7 @@ mod tests {
     use crate::api::traces::TraceQuery;
 
     #[test]
-    fn names_of_foreign_services_are_valid_only_in_traces() {
+    fn names_of_external_services_are_valid_only_in_traces() {
         for text in ["库存服务", "Cart Service", "unknown_service:java", "../etc"] {
             let query: TraceQuery = serde_json::from_value(serde_json::json!({ "handler": text })).unwrap();
             let name = query.handler.unwrap();

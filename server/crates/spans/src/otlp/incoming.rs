@@ -1,4 +1,4 @@
-//! Converts OTLP spans for the store. Cleave's own spans are restored exactly; foreign ones keep data
+//! Converts OTLP spans for the store. Cleave's own spans are restored exactly; external ones keep data
 //! that has no field here as attributes.
 //!
 //! Promises: an invalid span is rejected alone, with a reason. All fields are limited in number and length. The store
@@ -135,7 +135,7 @@ impl SpanConverter {
         if is_ours {
             self.fill_own_span(&mut out, span);
         } else {
-            self.fill_foreign_span(&mut out, (resource, scope, service), span);
+            self.fill_external_span(&mut out, (resource, scope, service), span);
             self.separate_shared_id(&mut out, (trace_id, span_id));
         }
         Ok(out)
@@ -179,7 +179,7 @@ impl SpanConverter {
         }
     }
 
-    /// Returns the node of a span. For a foreign one it is named after the host or, without a host, after the service.
+    /// Returns the node of a span. For an external one it is named after the host or, without a host, after the service.
     fn node(&self, resource: &Resource, handler: &HandlerName) -> NodeName {
         let own = find_text(&resource.attributes, fields::NODE).and_then(|node| NodeName::parse(node).ok());
         let node = own
@@ -227,7 +227,7 @@ impl SpanConverter {
         out.stages = stages(&span.attributes);
         out.link = first_link(span);
         // The call of a gRPC service has these attributes itself.
-        let is_own = |key: &str| out.is_external() && key.starts_with("rpc.");
+        let is_own = |key: &str| out.is_external_call() && key.starts_with("rpc.");
         let pairs = span
             .attributes
             .iter()
@@ -262,8 +262,8 @@ impl SpanConverter {
         }
     }
 
-    /// Fills in a foreign span. Data without a field of its own is kept as attributes.
-    fn fill_foreign_span(
+    /// Fills in an external span. Data without a field of its own is kept as attributes.
+    fn fill_external_span(
         &self,
         out: &mut Span,
         origin: (&Resource, &InstrumentationScope, &str),
@@ -399,7 +399,7 @@ fn span_prefix(key: &str) -> &'static str {
     if key.starts_with(fields::RESOURCE) { fields::SPAN_ATTRIBUTE } else { "" }
 }
 
-/// Returns true for names with a special meaning in Cleave. Attributes of foreign spans with these names are dropped.
+/// Returns true for names with a special meaning in Cleave. Attributes of external spans with these names are dropped.
 fn is_reserved_key(key: &str) -> bool {
     let exact = [
         fields::EDGE,

@@ -1,4 +1,4 @@
-//! Converts stored spans to OTLP: Cleave's own follow the conventions, foreign ones are restored as they were received.
+//! Converts stored spans to OTLP: Cleave's own follow the conventions, external ones are restored as they were received.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ pub fn traces_data(spans: &[Span]) -> TracesData {
     for span in spans {
         let attributes = resource_attributes(span);
         // Only Cleave's own spans are known to follow this schema.
-        let schema_url = if is_foreign(span) { "" } else { SCHEMA_URL };
+        let schema_url = if is_external(span) { "" } else { SCHEMA_URL };
         let pairs = attributes.iter();
         let key: String = pairs
             .map(|pair| format!("{}={:?};", pair.key, pair.value))
@@ -59,11 +59,11 @@ pub fn span_name(span: &Span) -> Cow<'_, str> {
 fn method(span: &Span) -> Option<&str> {
     let is_http = matches!(span.kind, SpanKind::Server | SpanKind::Client);
     let method = is_http.then(|| find_text(span, fields::HTTP_REQUEST_METHOD))?;
-    method.filter(|_| !is_foreign(span))
+    method.filter(|_| !is_external(span))
 }
 
-/// Returns true if the span was recorded by another program.
-pub fn is_foreign(span: &Span) -> bool {
+/// Returns true if the span was recorded by an external service.
+pub fn is_external(span: &Span) -> bool {
     find_text(span, fields::SCOPE_NAME).is_some()
 }
 
@@ -75,7 +75,7 @@ fn find_text<'a>(span: &'a Span, key: &str) -> Option<&'a str> {
 pub fn resource_attributes(span: &Span) -> Vec<KeyValue> {
     let service = find_text(span, fields::SERVICE_NAME).unwrap_or(span.handler.as_str());
     let mut attributes = vec![model::text_attribute(fields::SERVICE_NAME, service)];
-    if is_foreign(span) {
+    if is_external(span) {
         attributes.extend(PreservedAttributes::from_span(span).resource());
     } else {
         attributes.push(model::text_attribute(
@@ -136,7 +136,7 @@ fn to_otlp_span(span: &Span) -> model::Span {
         span_id: link.span_id.0.to_be_bytes().to_vec(),
         ..Link::default()
     }));
-    if is_foreign(span) {
+    if is_external(span) {
         PreservedAttributes::from_span(span).restore(&mut out);
     } else {
         let exception = exception_event(span);
@@ -220,7 +220,7 @@ fn push_derived_attributes(attributes: &mut Vec<KeyValue>, span: &Span) {
             attributes.push(model::text_attribute(fields::URL_SCHEME, "http"));
         }
         attributes.push(model::text_attribute(fields::NAME, span.name.as_ref()));
-    } else if matches!(span.kind, SpanKind::Client | SpanKind::Server) && !span.is_external() {
+    } else if matches!(span.kind, SpanKind::Client | SpanKind::Server) && !span.is_external_call() {
         attributes.push(model::text_attribute(fields::RPC_SYSTEM_NAME, SYSTEM));
         attributes.push(model::text_attribute(fields::RPC_METHOD, span.name.as_ref()));
     }

@@ -157,7 +157,7 @@ proptest! {
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8),
         keep in any::<prop::sample::Index>(),
     ) {
-        let mut body = encode(&foreign(), encoding);
+        let mut body = encode(&external(), encoding);
         for (at, byte) in changes {
             let at = at.index(body.len());
             body[at] = byte;
@@ -199,7 +199,7 @@ fn events() -> Vec<Event> {
 }
 
 /// Returns spans as SDKs of other languages send them, including invalid ones.
-fn foreign() -> TracesData {
+fn external() -> TracesData {
     use model::Value::{BytesValue, DoubleValue, IntValue, StringValue};
     let link = |id: u128| model::Link {
         trace_id: id.to_be_bytes().to_vec(),
@@ -261,7 +261,7 @@ fn foreign() -> TracesData {
     }
 }
 
-/// Returns the only span of [`foreign`].
+/// Returns the only span of [`external`].
 fn only_span(data: &mut TracesData) -> &mut model::Span {
     &mut data.resource_spans[0].scope_spans[0].spans[0]
 }
@@ -274,8 +274,8 @@ fn attribute<'a>(span: &'a Span, key: &str) -> Option<&'a Value> {
 }
 
 #[test]
-fn foreign_span_keeps_its_data() {
-    let ingested = converter().convert(&foreign());
+fn external_span_keeps_its_data() {
+    let ingested = converter().convert(&external());
     assert_eq!(ingested.rejected, 0, "{:?}", ingested.reasons);
     let span = &ingested.spans[0];
     assert_eq!(
@@ -321,7 +321,7 @@ fn foreign_span_keeps_its_data() {
 
 #[test]
 fn encoded_name_and_resource_id_are_exported_as_sent() {
-    let mut data = foreign();
+    let mut data = external();
     let sent = only_span(&mut data);
     sent.name = "GET /%E8%8C%B6".to_owned();
     sent.attributes = vec![model::text_attribute("resource.id", "7")];
@@ -335,8 +335,8 @@ fn encoded_name_and_resource_id_are_exported_as_sent() {
 }
 
 #[test]
-fn foreign_spans_round_trip() {
-    let converted = converter().convert(&foreign()).spans;
+fn external_spans_round_trip() {
+    let converted = converter().convert(&external()).spans;
     for encoding in [Encoding::Protobuf, Encoding::Json] {
         assert_eq!(round_trip(&converted, encoding), converted);
     }
@@ -350,7 +350,7 @@ fn foreign_spans_round_trip() {
     );
     assert_eq!(span.trace_state, "vendor=1");
     // Events and values are unchanged, and the span does not claim to follow Cleave's schema.
-    let mut sent = foreign();
+    let mut sent = external();
     let sent = only_span(&mut sent);
     assert_eq!(span.events, sent.events);
     let value = |span: &model::Span, key: &str| {
@@ -447,7 +447,7 @@ fn statement_round_trips_and_is_no_remote_procedure_call() {
 
 #[test]
 fn client_and_server_span_may_share_an_id() {
-    let mut data = foreign();
+    let mut data = external();
     let spans = &mut data.resource_spans[0].scope_spans[0].spans;
     let server = spans[0].clone();
     spans.insert(0, model::Span { kind: 3, ..server });
@@ -461,7 +461,7 @@ fn client_and_server_span_may_share_an_id() {
 
 #[test]
 fn incomplete_span_is_rejected_alone() {
-    let mut data = foreign();
+    let mut data = external();
     let spans = &mut data.resource_spans[0].scope_spans[0].spans;
     let good = spans[0].clone();
     spans.push(model::Span {
@@ -500,7 +500,7 @@ fn incomplete_span_is_rejected_alone() {
 
 #[test]
 fn excess_attributes_are_counted_and_dropped() {
-    let mut data = foreign();
+    let mut data = external();
     only_span(&mut data).attributes = (0..1_000_000)
         .map(|at| model::int_attribute(&at.to_string(), at))
         .collect();
@@ -534,7 +534,7 @@ fn nesting_depth_is_limited() {
     for _ in 0..200 {
         value = list(vec![value]);
     }
-    let mut data = foreign();
+    let mut data = external();
     only_span(&mut data)
         .attributes
         .push(model::attribute("deep", value));
@@ -550,7 +550,7 @@ fn nesting_depth_is_limited() {
 fn stored_names_are_bounded() {
     let converter = converter();
     let mut handlers = std::collections::BTreeSet::new();
-    let mut data = foreign();
+    let mut data = external();
     for number in 0..6_000 {
         data.resource_spans[0].resource = Some(Resource {
             attributes: vec![model::text_attribute(

@@ -107,7 +107,7 @@ pub struct SpanFacts {
     pub kind: SpanKind,
     pub is_failed: bool,
     /// True if Cleave did not record the span.
-    pub is_foreign: bool,
+    pub is_external: bool,
 }
 
 /// Returns the service of a span as its sender named it.
@@ -130,7 +130,7 @@ impl SpanFacts {
             is_origin_exact,
             kind: span.kind,
             is_failed: matches!(span.status, SpanStatus::Failed { .. }),
-            is_foreign: span.text_attribute(fields::SCOPE_NAME).is_some(),
+            is_external: span.text_attribute(fields::SCOPE_NAME).is_some(),
         }
     }
 
@@ -200,7 +200,7 @@ fn target(span: &Span, names: &mut Names) -> Option<Party> {
         SpanKind::Client if broker[0].is_some() => party(PartyKind::Broker, broker),
         SpanKind::Client => {
             match text(PEERS).or_else(|| span.peer.as_ref().map(cleave_protocol::HandlerName::as_str)) {
-                Some(peer) if !span.is_external() => party(PartyKind::Service, [Some(peer), None]),
+                Some(peer) if !span.is_external_call() => party(PartyKind::Service, [Some(peer), None]),
                 peer => {
                     let address = peer.or_else(|| text(ADDRESSES)).or_else(|| url_host(span));
                     party(PartyKind::Address, [address.or(Some("unknown")), None])

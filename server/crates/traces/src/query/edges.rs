@@ -1,6 +1,6 @@
 //! Makes queries find an edge in every spelling.
 //!
-//! The span of a call has its edge as `CALLER -> INTERFACE`, and its callee as `peer`. Spans of foreign services have no
+//! The span of a call has its edge as `CALLER -> INTERFACE`, and its callee as `peer`. Spans of external services have no
 //! edge, and often no peer.
 
 use cleave_protocol::{EdgePattern, KnownEdge};
@@ -18,26 +18,26 @@ pub(super) fn resolve(query: Query, strings: &StringTable) -> Result<Query, Erro
         return Ok(resolve(*left, strings)?.combine(op, resolve(*right, strings)?));
     }
 
-    let foreign = foreign_calls(&query, strings);
+    let external = external_calls(&query, strings);
     let calls = query.rewrite(&mut |condition| resolve_one(condition, strings))?;
-    Ok(match foreign {
-        Some(foreign) => calls.combine(SetOp::Or, foreign),
+    Ok(match external {
+        Some(external) => calls.combine(SetOp::Or, external),
         None => calls,
     })
 }
 
-/// Returns the spans of the callee below those of the caller, if the query is just an edge of a foreign service.
-fn foreign_calls(query: &Query, strings: &StringTable) -> Option<Query> {
+/// Returns the spans of the callee below those of the caller, if the query is just an edge of an external service.
+fn external_calls(query: &Query, strings: &StringTable) -> Option<Query> {
     let Query::Spans(Condition::Compare(Field::Builtin(Column::Edge), Op::Equal, Literal::Text(text))) =
         query
     else {
         return None;
     };
     let edge = EdgePattern::parse_traced(text).ok()?;
-    let is_foreign = strings.id(edge.caller.as_str()).is_some() && strings.edges_of(&edge.caller).is_empty();
+    let is_external = strings.id(edge.caller.as_str()).is_some() && strings.edges_of(&edge.caller).is_empty();
     let callee = edge
         .callee()
-        .filter(|callee| is_foreign && **callee != edge.caller && strings.id(callee.as_str()).is_some())?;
+        .filter(|callee| is_external && **callee != edge.caller && strings.id(callee.as_str()).is_some())?;
 
     let [above, below] =
         [&edge.caller, callee].map(|name| Query::Spans(equals(Column::Handler, name.as_str())));

@@ -1,4 +1,4 @@
-//! Makes queries find foreign services by both their names and their slugs, such as `cart-service` for `Cart Service`.
+//! Makes queries find external services by both their names and their slugs, such as `cart-service` for `Cart Service`.
 //!
 //! Saved queries can have the slug. Spans of earlier versions have it as their handler, and the name as an attribute.
 

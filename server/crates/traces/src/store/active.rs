@@ -26,7 +26,7 @@ pub(super) struct ActiveTrace {
     pub(super) id: i64,
     pub(super) summary: Option<Summary>,
     /// False if it is known to have no span of another program.
-    pub(super) may_be_foreign: bool,
+    pub(super) may_be_external: bool,
     ids: IdSet,
     missing_spans: MissingSpans,
     /// Handlers and edges of the trace that are already in the table `parts`.

@@ -194,7 +194,7 @@ pub(super) fn load_active_trace(
 ) -> Result<ActiveTrace, SqlError> {
     let ingress = strings.id(INGRESS).unwrap_or_default();
     let mut open = ActiveTrace::new(trace);
-    open.may_be_foreign = true;
+    open.may_be_external = true;
     load_heads(connection, trace, |number, head| {
         for at in 0..head.len() {
             open.add(&SpanFacts::from_head(head, at, ingress));

@@ -28,7 +28,7 @@ pub(crate) struct StringTable(RwLock<Maps>);
 struct Maps {
     ids: FxHashMap<Arc<str>, u32>,
     texts: FxHashMap<u32, Arc<str>>,
-    /// Names of foreign services that no handler can have, by their slugs.
+    /// Names of external services that no handler can have, by their slugs.
     by_slug: FxHashMap<String, Vec<Arc<str>>>,
     /// Edges by their callers.
     edges: FxHashMap<HandlerName, Vec<EdgeName>>,
@@ -104,12 +104,12 @@ impl StringTable {
         self.id(RETURNED_ERROR)
     }
 
-    /// Returns the names of the foreign services that have this slug, but are not called so.
+    /// Returns the names of the external services that have this slug, but are not called so.
     pub(crate) fn with_slug(&self, slug: &str) -> Vec<Arc<str>> {
         self.0.read().by_slug.get(slug).cloned().unwrap_or_default()
     }
 
-    /// Returns the edges of a caller. A foreign service has none.
+    /// Returns the edges of a caller. An external service has none.
     pub(crate) fn edges_of(&self, caller: &HandlerName) -> Vec<EdgeName> {
         self.0.read().edges.get(caller).cloned().unwrap_or_default()
     }

@@ -119,7 +119,7 @@ impl<'a> SpanFacts<'a> {
                 .or_else(|| span.int_attribute(LEGACY_HTTP_STATUS_CODE))
                 .and_then(|status| u16::try_from(status).ok()),
             is_sampled: span.stages.is_some()
-                || span.is_external()
+                || span.is_external_call()
                 || (span.text_attribute(fields::PLACEMENT).is_some() && !span.is_unsampled()),
             is_marked_unsampled: span.is_unsampled(),
             is_entry: span.kind == SpanKind::Consumer || span.handler.as_str() == INGRESS,

@@ -17,7 +17,7 @@ async fn edge_finds_only_its_own_calls() {
         peer: Some(handler("notes")),
         ..span(3, 1, None)
     };
-    let foreign = |id, parent, service| Span {
+    let external = |id, parent, service| Span {
         handler: HandlerName::parse_traced(service).unwrap(),
         peer: None,
         ..span(4, id, parent)
@@ -27,8 +27,8 @@ async fn edge_finds_only_its_own_calls() {
             request(1, "notes"),
             request(2, "users"),
             served,
-            foreign(1, None, "Web Shop"),
-            foreign(2, Some(1), "Stock"),
+            external(1, None, "Web Shop"),
+            external(2, Some(1), "Stock"),
         ])
         .await;
 

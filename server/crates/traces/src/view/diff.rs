@@ -116,7 +116,7 @@ fn summarize_side(side: &Side, routes: &Routes<'_>) -> DiffSide {
     let mut names: Vec<String> = members.iter().map(|member| routes.label(&member.name)).collect();
     names.dedup();
     let mut placements: Vec<String> = members.iter().map(|member| member.placement.clone()).collect();
-    // Foreign traces have none.
+    // External traces have none.
     placements.retain(|placement| !placement.is_empty());
     placements.sort();
     placements.dedup();

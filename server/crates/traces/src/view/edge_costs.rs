@@ -128,7 +128,7 @@ fn report(
         requests: count(requests.iter().filter(is_current).count()),
         calls: count(sampled.iter().map(|calls| calls.len()).sum()),
         handlers,
-        foreign: None,
+        external: None,
         edges: costs
             .map(|(index, edge)| edge_costs(edge, &by_edge[index], index, &medians, &durations))
             .collect(),
@@ -348,7 +348,7 @@ fn caller_stages(span: &Span) -> Option<CallerStages> {
     }
     match span.stages {
         Some(Stages::Caller(stages)) => Some(stages),
-        _ => span.is_external().then(CallerStages::default),
+        _ => span.is_external_call().then(CallerStages::default),
     }
 }
 

@@ -280,7 +280,7 @@ fn samples(
             continue;
         };
         others.is_continuation |= span.kind == SpanKind::Consumer && span.link.is_some();
-        if span.kind == SpanKind::Client && (span.stages.is_some() || span.is_external()) {
+        if span.kind == SpanKind::Client && (span.stages.is_some() || span.is_external_call()) {
             // Arguments and statements can be large, and the sample stays in memory.
             span.attributes.retain(|(key, _)| &**key == fields::EDGE);
             span.logs = Vec::new();

@@ -155,7 +155,7 @@ fn stages(own: &SpanRow, server: Option<&SpanRow>, typical: TypicalByTransport) 
     );
     let faults = FaultDelays::from_spans(span, server.map(|server| &server.span));
     match recorded_stages(span, server) {
-        _ if span.is_external() => (external_card(span, &callee), ().into_any()),
+        _ if span.is_external_call() => (external_card(span, &callee), ().into_any()),
         Some(Ok(stages)) => {
             let steps = steps_with_faults(&stages, span.connect_ns(), faults, callee.as_str());
             let other = TypicalTimes::for_span(span, &callee, typical);

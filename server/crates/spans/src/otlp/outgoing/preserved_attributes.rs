@@ -1,4 +1,4 @@
-//! `PreservedAttributes`: restores a foreign span from the attributes that preserve it.
+//! `PreservedAttributes`: restores an external span from the attributes that preserve it.
 
 use cleave_call::telemetry::fields;
 use cleave_protocol::Span;
@@ -10,7 +10,7 @@ use super::super::json::Plain;
 use super::super::model::{self, AnyValue, Event, KeyValue, Link};
 use super::to_otlp_value;
 
-/// Stored attributes of a foreign span.
+/// Stored attributes of an external span.
 pub(super) struct PreservedAttributes<'a> {
     attributes: &'a [Attribute],
     /// Original types of values that are stored as strings, by attribute name.

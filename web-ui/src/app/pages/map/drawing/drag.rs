@@ -1,4 +1,4 @@
-//! Drag and drop of the box of a handler, or of a foreign service.
+//! Drag and drop of the box of a handler, or of an external service.
 //!
 //! Touch input scrolls and never drags. A click stays a click.
 

@@ -1,9 +1,9 @@
-//! Drawing of foreign services. Layout, dragging, menu and styles are those of the handlers.
+//! Drawing of external services. Layout, dragging, menu and styles are those of the handlers.
 //!
-//! A foreign box has a dashed border, and its caption says what it is. `crate::foreign::diagram` decides what is drawn.
+//! An external box has a dashed border, and its caption says what it is. `crate::external::diagram` decides what is drawn.
 
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::foreign_edges::EdgeEndKind;
+use cleave_protocol::api::external_edges::EdgeEndKind;
 use cleave_protocol::api::map::{HandlerBox, MapGraph, MapLayout, MapLine, Rect};
 use cleave_protocol::api::predictions::Prediction;
 use cleave_protocol::api::traces::TraceQuery;
@@ -15,27 +15,27 @@ use leptos::task::spawn_local;
 use super::super::drawing::drag::{DragArea, HandlerDrag};
 use super::super::drawing::{box_rect, node_rect, placed, tip, track_width};
 use super::super::{WIDTH_DEFAULT, layout_width, menu};
-use super::ForeignState;
+use super::ExternalState;
 use crate::app::components::async_state;
 use crate::app::live::{FetchState, store_result};
 use crate::app::optional::OptionalSignal;
 use crate::app::{api, focus};
-use crate::foreign::diagram::{Diagram, Line, Part};
-use crate::foreign::plan::Plan;
+use crate::external::diagram::{Diagram, Line, Part};
+use crate::external::plan::Plan;
 use crate::map::Move;
 use crate::route::Route;
 
 /// What the boxes and lines are drawn from.
 #[derive(Clone, Copy)]
 struct Drawing {
-    state: ForeignState,
+    state: ExternalState,
     diagram: Memo<Diagram>,
     area: DragArea,
     /// Box whose menu is open.
     menu: RwSignal<Option<HandlerName>>,
 }
 
-pub fn drawing(state: ForeignState) -> AnyView {
+pub fn drawing(state: ExternalState) -> AnyView {
     let frame = NodeRef::<html::Div>::new();
     let width = RwSignal::new(WIDTH_DEFAULT);
     track_width(frame, width);
@@ -99,7 +99,7 @@ fn fetch_layouts(graph: Memo<MapGraph>) -> (RwSignal<FetchState<MapLayout>>, RwS
 }
 
 /// Returns the plan after a drop, unless that changes nothing.
-fn plan_after(state: ForeignState, diagram: Memo<Diagram>, change: &Move) -> Option<Plan> {
+fn plan_after(state: ExternalState, diagram: Memo<Diagram>, change: &Move) -> Option<Plan> {
     diagram.with(|diagram| {
         let target = match &change.target {
             Some(target) => Some(diagram.part(target)?),
@@ -160,7 +160,7 @@ impl Drawing {
         });
         view! {
             <div
-                class="map foreign-map"
+                class="map external-map"
                 class:splitting=move || destination.get() == Some(None)
                 data-stale=move || is_stale.get().to_string()
                 style:height=move || format!("{:.0}px", self.read(|layout| layout.height))
@@ -168,7 +168,7 @@ impl Drawing {
             >
                 <For each=frames key=Clone::clone children=move |name| self.frame(name, destination) />
                 <svg class="map-lines" aria-hidden="true">
-                    <defs>{["foreign", "foreign-failing"].map(tip)}</defs>
+                    <defs>{["external", "external-failing"].map(tip)}</defs>
                     {move || lines.get().into_iter().map(path).collect_view()}
                 </svg>
                 <For each=parts key=Clone::clone children=move |(id, part)| self.part(id, part) />
@@ -221,7 +221,7 @@ impl Drawing {
         let name = part.name().to_owned();
         let caption = part.caption();
         let class = match &part {
-            Part::Module { .. } => "map-handler foreign-module",
+            Part::Module { .. } => "map-handler external-module",
             Part::End {
                 kind: EdgeEndKind::Handler,
                 ..
@@ -229,15 +229,15 @@ impl Drawing {
             Part::End {
                 kind: EdgeEndKind::Service,
                 ..
-            } => "map-handler foreign",
+            } => "map-handler external",
             Part::End {
                 kind: EdgeEndKind::Database,
                 ..
-            } => "map-handler map-external database foreign",
+            } => "map-handler map-external database external",
             Part::End {
                 kind: EdgeEndKind::Broker,
                 ..
-            } => "map-handler map-external server foreign",
+            } => "map-handler map-external server external",
         };
         let content = view! { <b dir="auto">{name.clone()}</b><span>{caption}</span> }.into_any();
         if !part.is_movable() {
@@ -257,7 +257,7 @@ impl Drawing {
                 class=class
                 class:dragged=is_dragged
                 aria-haspopup="menu"
-                aria-describedby="foreign-hint"
+                aria-describedby="external-hint"
                 on:pointerdown=move |event| drag.begin(&event)
                 on:pointermove=move |event| drag.update(&event)
                 on:pointerup=move |_| drag.end()
@@ -332,9 +332,9 @@ fn own_loop(HandlerBox { name, rect, .. }: &HandlerBox) -> MapLine {
 fn path((drawn, line): (MapLine, Line)) -> AnyView {
     let kind = if line.is_crossing { "crossing" } else { "inside" };
     let (state, tip) = if line.is_failing {
-        ("failing", "url(#tip-foreign-failing)")
+        ("failing", "url(#tip-external-failing)")
     } else {
-        ("", "url(#tip-foreign)")
+        ("", "url(#tip-external)")
     };
     view! { <path class=format!("map-line {kind} {state}") d=drawn.path stroke-width="1.6" marker-end=tip></path> }.into_any()
 }

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::foreign_edges::{EdgeEndKind, ForeignEdges};
+use cleave_protocol::api::external_edges::{EdgeEndKind, ExternalEdges};
 use cleave_protocol::url::encode;
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -92,7 +92,7 @@ fn imported_services_have_edges_costs_and_their_own_names() {
     // A start deletes expired traces.
     home.interrupt();
     home.restart();
-    assert_eq!(home.api.fetch(&endpoints::EDGE_COSTS).foreign, Some(report));
+    assert_eq!(home.api.fetch(&endpoints::EDGE_COSTS).external, Some(report));
     let period = endpoints::FOREIGN_EDGES
         .with("since", START_MS + 1_000)
         .with("until", START_MS + 4_000);
@@ -117,7 +117,7 @@ fn imported_services_have_edges_costs_and_their_own_names() {
     check_other_tools(&home);
 }
 
-fn check_edges(report: &ForeignEdges) {
+fn check_edges(report: &ExternalEdges) {
     assert_eq!(
         (report.traces_stored, report.traces_read, report.services.len()),
         (TRACES, TRACES, 4)

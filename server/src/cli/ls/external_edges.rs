@@ -1,12 +1,12 @@
-//! The table of foreign edges in `cleave edge ls`.
+//! The table of external edges in `cleave edge ls`.
 
-use cleave_protocol::api::foreign_edges::{EdgeEnd, EdgeEndKind, ForeignEdges};
+use cleave_protocol::api::external_edges::{EdgeEnd, EdgeEndKind, ExternalEdges};
 use cleave_protocol::format::{count, plural};
 
 use crate::cli::output::{Table, duration, enum_name, list, or_dash, time};
 
 /// Renders the edges, and says what their numbers cover.
-pub(super) fn render(report: &ForeignEdges) -> String {
+pub(super) fn render(report: &ExternalEdges) -> String {
     let Some(range) = report.range.filter(|_| !report.services.is_empty()) else {
         return "no stored traces of external services; send some with `cleave up --otlp`, or use `cleave trace --import`\n"
             .to_owned();

@@ -1,4 +1,4 @@
-//! `Diagram`: the boxes, frames and lines of the map of foreign services, as they would be after a plan.
+//! `Diagram`: the boxes, frames and lines of the map of external services, as they would be after a plan.
 //!
 //! The layout and the dragging are those of handlers. So each box has a valid handler name as its id, and each process
 //! a node name. The ids follow from the real names, and stay the same when the plan changes.
@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use cleave_protocol::api::foreign_edges::{EdgeEnd, EdgeEndKind, ForeignEdge, ForeignEdges};
+use cleave_protocol::api::external_edges::{EdgeEnd, EdgeEndKind, ExternalEdge, ExternalEdges};
 use cleave_protocol::api::map::{GRAPH_BOXES_MAX, GRAPH_LINES_MAX, GraphBox, GraphLine, MapGraph};
 use cleave_protocol::api::predictions::{Prediction, PricedEdgeKind};
 use cleave_protocol::{HandlerName, NodeName};
@@ -66,7 +66,7 @@ pub struct Diagram {
 }
 
 impl Part {
-    /// Returns the part of a foreign service.
+    /// Returns the part of an external service.
     pub fn service(name: &str) -> Self {
         Self::End {
             name: name.to_owned(),
@@ -115,12 +115,12 @@ fn id_of(value: impl Hash) -> String {
 
 impl Diagram {
     /// Arranges the parts as the plan says. The modules are those of the ranking.
-    pub fn new(edges: &ForeignEdges, ranking: Option<&Prediction>, plan: &Plan) -> Self {
+    pub fn new(edges: &ExternalEdges, ranking: Option<&Prediction>, plan: &Plan) -> Self {
         let mut diagram = Self {
             is_partial: edges.edges_omitted > 0,
             ..Self::default()
         };
-        let mut busiest: Vec<&ForeignEdge> = edges.edges.iter().collect();
+        let mut busiest: Vec<&ExternalEdge> = edges.edges.iter().collect();
         busiest.sort_by_key(|edge| Reverse(edge.calls));
         let ends = busiest.iter().flat_map(|edge| [&edge.caller, &edge.callee]);
         for end in ends.chain(&edges.services) {
@@ -288,7 +288,7 @@ impl Diagram {
     }
 }
 
-fn edge_line(edge: &ForeignEdge) -> Line {
+fn edge_line(edge: &ExternalEdge) -> Line {
     let calls = format::plural(edge.calls, "call", "calls");
     let overhead = edge.overhead.map(|overhead| format::duration(overhead.p50_ns));
     let mut title = format!(
@@ -328,7 +328,7 @@ pub(super) mod tests {
     const STOCK: &str = "华东区域仓库库存管理服务";
 
     /// `web` calls `cart` and the stock, which has a database.
-    pub(in crate::foreign) fn shop() -> ForeignEdges {
+    pub(in crate::external) fn shop() -> ExternalEdges {
         let end = |name: &str, kind| EdgeEnd {
             name: name.to_owned(),
             kind,
@@ -336,7 +336,7 @@ pub(super) mod tests {
         };
         let [web, cart, stock] = ["web", "cart", STOCK].map(|name| end(name, EdgeEndKind::Service));
         let database = end("redis", EdgeEndKind::Database);
-        let edge = |(caller, callee): (&EdgeEnd, &EdgeEnd)| ForeignEdge {
+        let edge = |(caller, callee): (&EdgeEnd, &EdgeEnd)| ExternalEdge {
             caller: caller.clone(),
             callee: callee.clone(),
             calls: 7,
@@ -346,12 +346,12 @@ pub(super) mod tests {
             p99_ns: 1,
             overhead: None,
         };
-        ForeignEdges {
+        ExternalEdges {
             edges: [(&web, &cart), (&web, &stock), (&stock, &database)]
                 .map(edge)
                 .into(),
             services: vec![web, cart, stock, database],
-            ..ForeignEdges::default()
+            ..ExternalEdges::default()
         }
     }
 

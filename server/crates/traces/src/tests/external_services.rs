@@ -1,7 +1,7 @@
-//! Tests of the names, the age and the edges of foreign services.
+//! Tests of the names, the age and the edges of external services.
 
 use cleave_call::telemetry::fields;
-use cleave_protocol::api::foreign_edges::ForeignEdgesQuery;
+use cleave_protocol::api::external_edges::ExternalEdgesQuery;
 use cleave_protocol::span::Value;
 use cleave_protocol::{SpanKind, Transport};
 
@@ -9,7 +9,7 @@ use super::*;
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
-fn foreign(trace: u128, id: u64, parent: Option<u64>, service: &str) -> Span {
+fn external(trace: u128, id: u64, parent: Option<u64>, service: &str) -> Span {
     Span {
         handler: HandlerName::parse_traced(service).unwrap(),
         transport: None,
@@ -36,7 +36,7 @@ async fn names_and_slugs_find_old_and_new_spans() {
         assert_eq!(found, harness.list(by_query).await, "{name}");
         found
     };
-    let mut old = foreign(1, 1, None, "api");
+    let mut old = external(1, 1, None, "api");
     old.attributes
         .push((fields::SERVICE_NAME.into(), Value::Text("库存 API".into())));
     harness.store(vec![old]).await;
@@ -45,7 +45,7 @@ async fn names_and_slugs_find_old_and_new_spans() {
         (vec![1], vec![])
     );
     harness
-        .store(vec![foreign(2, 1, None, "订单 API"), span(3, 1, None)])
+        .store(vec![external(2, 1, None, "订单 API"), span(3, 1, None)])
         .await;
     assert_eq!(
         (found("api").await, found("订单 API").await),
@@ -63,7 +63,7 @@ async fn age_of_old_traces_counts_from_their_arrival() {
     };
     let harness = Harness::with_retention(tempfile::tempdir().unwrap(), retention, clock.clone()).await;
     harness
-        .store(vec![span(1, 1, None), foreign(2, 1, None, "web")])
+        .store(vec![span(1, 1, None), external(2, 1, None, "web")])
         .await;
     for expected in [&[2, 1][..], &[]] {
         clock.advance(2 * HOUR);
@@ -76,9 +76,13 @@ async fn age_of_old_traces_counts_from_their_arrival() {
 async fn sample_has_each_operation_and_no_trace_of_handlers() {
     let harness = Harness::new().await;
     let service = |trace: u128| ["a", "b", "c", "d"][trace as usize % 4];
-    let spans = (1..=400).map(|trace| foreign(trace, 1, None, service(trace)));
+    let spans = (1..=400).map(|trace| external(trace, 1, None, service(trace)));
     harness.store(spans.chain([span(401, 1, None)]).collect()).await;
-    let read = harness.traces.foreign_traces(None, None, 200, 100).await.unwrap();
+    let read = harness
+        .traces
+        .external_traces(None, None, 200, 100)
+        .await
+        .unwrap();
     assert_eq!((read.stored, read.traces.len()), (400, 100));
     for name in ["a", "b", "c", "d"] {
         let count = read
@@ -101,11 +105,11 @@ async fn handlers_and_services_of_the_same_name_are_different_ends() {
         ..span(1, 2, Some(1))
     };
     harness
-        .store(vec![span(1, 1, None), call, foreign(1, 3, Some(2), "cart")])
+        .store(vec![span(1, 1, None), call, external(1, 3, Some(2), "cart")])
         .await;
     let report = harness
         .traces
-        .foreign_edges(ForeignEdgesQuery::default())
+        .external_edges(ExternalEdgesQuery::default())
         .await
         .unwrap();
     let ends = serde_json::json!([
@@ -117,14 +121,14 @@ async fn handlers_and_services_of_the_same_name_are_different_ends() {
 }
 
 #[tokio::test]
-async fn version_changes_only_with_foreign_traces() {
+async fn version_changes_only_with_external_traces() {
     let changes = async |harness: &Harness, span| {
-        let before = harness.traces.foreign_version();
+        let before = harness.traces.external_version();
         harness.store(vec![span]).await;
-        harness.traces.foreign_version() != before
+        harness.traces.external_version() != before
     };
     let harness = Harness::new().await;
-    assert!(changes(&harness, foreign(1, 1, None, "api")).await);
+    assert!(changes(&harness, external(1, 1, None, "api")).await);
     assert!(!changes(&harness, span(2, 1, None)).await);
     assert!(
         changes(&harness, span(1, 2, Some(1))).await,

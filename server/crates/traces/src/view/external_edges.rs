@@ -1,4 +1,4 @@
-//! The edges of foreign services, summed from stored traces. Nothing is counted when spans arrive, so the edges exist
+//! The edges of external services, summed from stored traces. Nothing is counted when spans arrive, so the edges exist
 //! for any period and after a restart. The sums of each trace are kept for the next report.
 //!
 //! `service_calls` finds the calls. Those between handlers are left out, because the router counts all of them.
@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use cleave_common::statistics::{median, percentile};
-use cleave_protocol::api::foreign_edges::{
-    EdgeEnd, EdgeEndKind, ForeignEdge, ForeignEdges, ForeignEdgesQuery, ForeignOverhead,
+use cleave_protocol::api::external_edges::{
+    EdgeEnd, EdgeEndKind, ExternalEdge, ExternalEdges, ExternalEdgesQuery, ExternalOverhead,
 };
 use cleave_protocol::{HandlerName, Span};
 use cleave_spans::otlp::printable_name;
@@ -18,7 +18,7 @@ use cleave_spans::service_calls::{Names, Party, PartyKind, ServiceCall, SpanFact
 
 use super::analysis_cache::AnalysisCache;
 use super::detail::run_blocking;
-use super::foreign_traces::{ForeignSample, unpack};
+use super::external_traces::{ExternalSample, unpack};
 use crate::store::StringTable;
 use crate::store::blocks::StoredBlock;
 use crate::store::versions::TraceVersion;
@@ -31,25 +31,25 @@ const SPANS_MAX: usize = 60_000;
 const EDGES_MAX: usize = 2_000;
 
 /// The sums of single traces, with room for those of two reports.
-pub(crate) type ForeignSumCache = AnalysisCache<Sums, { 2 * SPANS_MAX }>;
+pub(crate) type ExternalSumCache = AnalysisCache<Sums, { 2 * SPANS_MAX }>;
 
 impl Traces {
-    /// Returns the foreign services in the stored traces of a period, with their edges.
-    pub async fn foreign_edges(&self, query: ForeignEdgesQuery) -> Result<ForeignEdges, Error> {
+    /// Returns the external services in the stored traces of a period, with their edges.
+    pub async fn external_edges(&self, query: ExternalEdgesQuery) -> Result<ExternalEdges, Error> {
         let sample = self
-            .foreign_sample(query.since, query.until, TRACES_MAX, SPANS_MAX)
+            .external_sample(query.since, query.until, TRACES_MAX, SPANS_MAX)
             .await?;
         let traces = self
             .0
-            .foreign_sums
+            .external_sums
             .get(&self.0, &sample.traces, sum_trace)
             .await?;
         run_blocking(move || report(&sample, &traces)).await
     }
 
-    /// Returns a number that stays the same only while no trace with foreign spans is added, changed or deleted.
-    pub fn foreign_version(&self) -> u64 {
-        self.0.foreign_version.load(Ordering::Acquire)
+    /// Returns a number that stays the same only while no trace with external spans is added, changed or deleted.
+    pub fn external_version(&self) -> u64 {
+        self.0.external_version.load(Ordering::Acquire)
     }
 }
 
@@ -86,7 +86,7 @@ fn sum_trace(
     Ok(sums)
 }
 
-fn report(sample: &ForeignSample, traces: &[Arc<Sums>]) -> ForeignEdges {
+fn report(sample: &ExternalSample, traces: &[Arc<Sums>]) -> ExternalEdges {
     let mut sums = Sums::default();
     traces.iter().for_each(|trace| sums.merge(trace));
     let describe = |(name, kind): End| EdgeEnd {
@@ -98,7 +98,7 @@ fn report(sample: &ForeignSample, traces: &[Arc<Sums>]) -> ForeignEdges {
             .filter(|_| kind == EdgeEndKind::Service)
             .cloned(),
     };
-    let mut edges: Vec<ForeignEdge> = sums
+    let mut edges: Vec<ExternalEdge> = sums
         .edges
         .into_iter()
         .map(|((caller, callee), sums)| sums.into_edge(describe(caller), describe(callee)))
@@ -116,7 +116,7 @@ fn report(sample: &ForeignSample, traces: &[Arc<Sums>]) -> ForeignEdges {
             .iter()
             .flat_map(|edge| [edge.caller.clone(), edge.callee.clone()]),
     );
-    ForeignEdges {
+    ExternalEdges {
         traces_stored: sample.stored,
         traces_read: traces.len() as u64,
         range: sample.range,
@@ -144,7 +144,7 @@ impl Sums {
         self.services.extend(
             facts
                 .iter()
-                .filter(|span| span.is_foreign)
+                .filter(|span| span.is_external)
                 .map(|span| names.text(span.service).into()),
         );
         let found = TraceCalls::find(&facts);
@@ -152,21 +152,25 @@ impl Sums {
         for call in &found.calls {
             // Without a client span, the parent of the callee's span belongs to the caller.
             let from = call.client.or_else(|| found.parents[call.server?]);
-            let is_foreign = |span: Option<usize>| span.map(|index| facts[index].is_foreign);
-            let from_foreign = is_foreign(from);
-            let to_foreign = is_foreign(call.server);
-            if from_foreign != Some(true) && to_foreign != Some(true) {
+            let is_external = |span: Option<usize>| span.map(|index| facts[index].is_external);
+            let from_external = is_external(from);
+            let to_external = is_external(call.server);
+            if from_external != Some(true) && to_external != Some(true) {
                 continue;
             }
-            let external =
-                from.and_then(|index| spans[index].peer.as_ref().filter(|_| spans[index].is_external()));
+            let external = from.and_then(|index| {
+                spans[index]
+                    .peer
+                    .as_ref()
+                    .filter(|_| spans[index].is_external_call())
+            });
             if let Some(external) = external.filter(|peer| peer.as_service().is_some()) {
                 self.known_as
                     .insert(names.text(call.callee.name).into(), external.clone());
             }
             let edge = (
-                end(call.caller, from_foreign, &names),
-                end(call.callee, to_foreign, &names),
+                end(call.caller, from_external, &names),
+                end(call.callee, to_external, &names),
             );
             by_edge.entry(edge).or_default().push(call);
         }
@@ -181,12 +185,12 @@ impl Sums {
     }
 }
 
-/// Returns an end of an edge. `is_foreign` describes its span, if it has one.
-fn end(party: Party, is_foreign: Option<bool>, names: &Names) -> End {
+/// Returns an end of an edge. `is_external` describes its span, if it has one.
+fn end(party: Party, is_external: Option<bool>, names: &Names) -> End {
     let kind = match party.kind {
         PartyKind::Database => EdgeEndKind::Database,
         PartyKind::Broker => EdgeEndKind::Broker,
-        PartyKind::Service if is_foreign == Some(false) => EdgeEndKind::Handler,
+        PartyKind::Service if is_external == Some(false) => EdgeEndKind::Handler,
         PartyKind::Service | PartyKind::Address => EdgeEndKind::Service,
     };
     (names.text(party.name).into(), kind)
@@ -223,14 +227,14 @@ impl EdgeSums {
         }
     }
 
-    fn into_edge(mut self, caller: EdgeEnd, callee: EdgeEnd) -> ForeignEdge {
-        let overhead = (!self.overheads_ns.is_empty()).then(|| ForeignOverhead {
+    fn into_edge(mut self, caller: EdgeEnd, callee: EdgeEnd) -> ExternalEdge {
+        let overhead = (!self.overheads_ns.is_empty()).then(|| ExternalOverhead {
             calls: self.overheads_ns.len() as u64,
             p50_ns: median(&mut self.overheads_ns),
             p99_ns: percentile(&mut self.overheads_ns, 990),
             share: self.requests_overhead_ns / self.requests_ns.max(1.0),
         });
-        ForeignEdge {
+        ExternalEdge {
             caller,
             callee,
             calls: self.durations_ns.len() as u64,

@@ -9,16 +9,16 @@ use cleave_protocol::api::predictions::{
 };
 use leptos::prelude::*;
 
-use super::ForeignState;
+use super::ExternalState;
 use crate::app::api;
 use crate::app::components::report_frame::report_frame;
 use crate::app::components::table::{Column, table};
 use crate::app::components::{async_state, prose};
 use crate::app::live::FetchState;
 use crate::app::optional::OptionalSignal;
-use crate::foreign::plan::Plan;
+use crate::external::plan::Plan;
 use crate::route::Route;
-use crate::{foreign, format};
+use crate::{external, format};
 
 /// Maximum number of rows of a ranking, of operations, and of findings.
 const RANKS_MAX: usize = 10;
@@ -26,7 +26,7 @@ const OPERATIONS_MAX: usize = 30;
 const FINDINGS_MAX: usize = 30;
 
 /// Returns the result in one sentence, which stays visible beside a tall map.
-pub fn headline(state: ForeignState) -> AnyView {
+pub fn headline(state: ExternalState) -> AnyView {
     let has_changes = Memo::new(move |_| state.plan.with(Plan::has_changes));
     let text = move || {
         state.prediction.with(|prediction| match prediction {
@@ -38,7 +38,7 @@ pub fn headline(state: ForeignState) -> AnyView {
     let reset = move |_| state.choose(state.plan.with_untracked(Plan::without_changes));
     let panel = move || {
         view! {
-            <div class="foreign-headline">
+            <div class="external-headline">
                 <p data-headline="">{text}</p>
                 <button class="btn small" data-action="reset-plan" on:click=reset>"Reset"</button>
             </div>
@@ -48,7 +48,7 @@ pub fn headline(state: ForeignState) -> AnyView {
 }
 
 /// Returns the page of `--html` for a recording: for the plan if there is one, and otherwise for the ranking.
-pub fn report(state: ForeignState) -> AnyView {
+pub fn report(state: ExternalState) -> AnyView {
     let frame = move |_| {
         let request = state
             .plan
@@ -72,7 +72,7 @@ pub fn report(state: ForeignState) -> AnyView {
 }
 
 /// Returns the cards below the map.
-pub fn cards(state: ForeignState) -> AnyView {
+pub fn cards(state: ExternalState) -> AnyView {
     let of =
         |source: RwSignal<FetchState<Prediction>>, card: fn(&Prediction) -> AnyView| move || source.map(card);
     let rankings = move || state.ranking.map(|ranking| rankings(state, ranking));
@@ -81,7 +81,7 @@ pub fn cards(state: ForeignState) -> AnyView {
     // The report of a recording has them.
     let caveats = move || state.recorded.with(Option::is_none).then(caveats);
     view! {
-        <div class="stack foreign-cards">
+        <div class="stack external-cards">
             {of(state.prediction, operations)}
             <section class="card" data-ranking="">
                 <div class="card-head"><h2>"Boundaries"</h2>{settings(state)}</div>
@@ -150,7 +150,7 @@ fn operations(prediction: &Prediction) -> AnyView {
         <section class="card" data-prediction="">
             <div class="card-head"><h2>"Prediction"</h2></div>
             <p class="soft small">{prose::with_code(&notes)}</p>
-            {table("foreign-table", &columns, rows)}
+            {table("external-table", &columns, rows)}
         </section>
     }
     .into_any()
@@ -162,7 +162,7 @@ fn operation_row(operation: &PredictedOperation) -> AnyView {
     } else {
         operation.name.clone()
     };
-    let cells = foreign::comparison(operation).map(|[now, change]| {
+    let cells = external::comparison(operation).map(|[now, change]| {
         let before = format!("of {now}");
         view! {
             <td class="num wide">{now}</td>
@@ -186,7 +186,7 @@ fn example(trace: Option<TraceId>) -> Option<AnyView> {
 }
 
 /// Returns the fields for the attribute that names modules, and for the cost of a new call.
-fn settings(state: ForeignState) -> AnyView {
+fn settings(state: ExternalState) -> AnyView {
     let attributes = Memo::new(move |previous: Option<&BTreeSet<String>>| {
         state.ranking.with(|ranking| match ranking.ready() {
             Some(ranking) => ranking
@@ -225,7 +225,7 @@ fn settings(state: ForeignState) -> AnyView {
             .with(|plan| plan.call_cost_us.map(|us| us.to_string()).unwrap_or_default())
     };
     view! {
-        <div class="foreign-settings small soft" hidden=move || attributes.with(BTreeSet::is_empty) && state.plan.with(|plan| plan.by.is_none())>
+        <div class="external-settings small soft" hidden=move || attributes.with(BTreeSet::is_empty) && state.plan.with(|plan| plan.by.is_none())>
             <label>
                 "Modules by "
                 <select data-action="modules-by" on:change=choose_attribute>
@@ -242,7 +242,7 @@ fn settings(state: ForeignState) -> AnyView {
     .into_any()
 }
 
-fn rankings(state: ForeignState, ranking: &Prediction) -> AnyView {
+fn rankings(state: ExternalState, ranking: &Prediction) -> AnyView {
     let merge = |plan: Plan, names| Plan {
         merge: vec![names],
         ..plan
@@ -281,7 +281,7 @@ fn rankings(state: ForeignState, ranking: &Prediction) -> AnyView {
 
 /// Returns one ranking. Each row is a link to the plan that `to_plan` makes of its names.
 fn ranking_table(
-    state: ForeignState,
+    state: ExternalState,
     action: &'static str,
     boundaries: &[RankedBoundary],
     to_plan: fn(Plan, Vec<String>) -> Plan,
@@ -302,9 +302,9 @@ fn ranking_table(
             <tr data-boundary=text.clone()>
                 <td><a class="strong" data-row="" data-in-place="" href=href>{text.clone()}</a>{verdict}</td>
                 <td class="num wide">{format!("{:.2}", boundary.calls_per_request)}</td>
-                <td class="num strong">{foreign::change(boundary.change_ns)}</td>
+                <td class="num strong">{external::change(boundary.change_ns)}</td>
                 <td class="wide"><bdi>{operation.map(|row| row.name.clone())}</bdi></td>
-                <td class="num wide">{foreign::change(operation.and_then(|row| row.change_ns))}</td>
+                <td class="num wide">{external::change(operation.and_then(|row| row.change_ns))}</td>
             </tr>
         }
         .into_any()
@@ -342,14 +342,14 @@ fn ranking_table(
         ),
     ];
     (!rows.is_empty())
-        .then(|| view! { {table("foreign-table ranking", &columns, rows)} {omitted} }.into_any())
+        .then(|| view! { {table("external-table ranking", &columns, rows)} {omitted} }.into_any())
 }
 
 fn caveats(prediction: &Prediction) -> AnyView {
     let card = |title: &'static str, texts: Vec<(String, Option<TraceId>)>| {
         (!texts.is_empty()).then(|| {
             let items = texts.into_iter().map(|(text, trace)| view! { <li>{prose::with_code(&text)}{example(trace)}</li> }).collect_view();
-            view! { <section class="card" data-notes=title><h2>{title}</h2><ul class="foreign-notes">{items}</ul></section> }
+            view! { <section class="card" data-notes=title><h2>{title}</h2><ul class="external-notes">{items}</ul></section> }
         })
     };
     let findings = prediction
@@ -357,7 +357,9 @@ fn caveats(prediction: &Prediction) -> AnyView {
         .iter()
         .take(FINDINGS_MAX)
         .map(|finding| (finding.text.clone(), finding.example));
-    let unknowns = foreign::unknowns(prediction).into_iter().map(|text| (text, None));
+    let unknowns = external::unknowns(prediction)
+        .into_iter()
+        .map(|text| (text, None));
     view! {
         {card("What stands in the way", findings.collect())}
         {card("What is not known", unknowns.collect())}

@@ -1,6 +1,6 @@
-//! `ForeignTraces`: the stored traces of a period that have spans of other programs, or an even sample of them.
+//! `ExternalTraces`: the stored traces of a period that have spans of other programs, or an even sample of them.
 
-use cleave_protocol::api::foreign_edges::TimeRange;
+use cleave_protocol::api::external_edges::TimeRange;
 use cleave_protocol::{Span, TraceId};
 use sqlx::Connection;
 
@@ -9,12 +9,12 @@ use crate::numbers::ms_to_ns;
 use crate::store::block::NameResolver;
 use crate::store::blocks::{self, StoredBlock};
 use crate::store::versions::TraceVersion;
-use crate::store::{StringTable, foreign};
+use crate::store::{StringTable, external};
 use crate::{Error, Traces};
 
-/// Traces with at least one foreign span.
+/// Traces with at least one external span.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct ForeignTraces {
+pub struct ExternalTraces {
     /// Number of such traces in the period.
     pub stored: u64,
     /// Period in which they started.
@@ -23,29 +23,29 @@ pub struct ForeignTraces {
     pub traces: Vec<Vec<Span>>,
 }
 
-/// Like [`ForeignTraces`], before any span is read.
-pub(super) struct ForeignSample {
+/// Like [`ExternalTraces`], before any span is read.
+pub(super) struct ExternalSample {
     pub(super) stored: u64,
     pub(super) range: Option<TimeRange>,
     pub(super) traces: Vec<TraceVersion>,
 }
 
 impl Traces {
-    /// Reads foreign traces that started in a period, given in ms since the Unix epoch, up to a number of traces and of
+    /// Reads external traces that started in a period, given in ms since the Unix epoch, up to a number of traces and of
     /// spans.
-    pub async fn foreign_traces(
+    pub async fn external_traces(
         &self,
         since_ms: Option<u64>,
         until_ms: Option<u64>,
         traces_max: u32,
         spans_max: usize,
-    ) -> Result<ForeignTraces, Error> {
-        let ForeignSample {
+    ) -> Result<ExternalTraces, Error> {
+        let ExternalSample {
             stored,
             range,
             traces,
         } = self
-            .foreign_sample(since_ms, until_ms, traces_max, spans_max)
+            .external_sample(since_ms, until_ms, traces_max, spans_max)
             .await?;
         let fault = |error| self.0.db.error(error);
         let ids: Vec<i64> = traces.iter().map(|trace| trace.id).collect();
@@ -59,27 +59,27 @@ impl Traces {
                 |trace: &TraceVersion| Some(unpack(trace.trace_id, &blocks.remove(&trace.id)?, &strings));
             traces.iter().filter_map(spans).collect::<Result<Vec<_>, _>>()
         });
-        Ok(ForeignTraces {
+        Ok(ExternalTraces {
             stored,
             range,
             traces: traces.await?.map_err(fault)?,
         })
     }
 
-    /// Selects the traces for [`Self::foreign_traces`].
-    pub(super) async fn foreign_sample(
+    /// Selects the traces for [`Self::external_traces`].
+    pub(super) async fn external_sample(
         &self,
         since_ms: Option<u64>,
         until_ms: Option<u64>,
         traces_max: u32,
         spans_max: usize,
-    ) -> Result<ForeignSample, Error> {
+    ) -> Result<ExternalSample, Error> {
         let period = (since_ms.map_or(0, ms_to_ns), until_ms.map_or(i64::MAX, ms_to_ns));
         let fault = |error| self.0.db.error(error);
         let mut connection = self.0.reader().await?;
         let mut moment = connection.begin().await.map_err(fault)?;
-        let (stored, starts) = foreign::count(&mut moment, period).await.map_err(fault)?;
-        let mut sample = foreign::sample(&mut moment, period, traces_max)
+        let (stored, starts) = external::count(&mut moment, period).await.map_err(fault)?;
+        let mut sample = external::sample(&mut moment, period, traces_max)
             .await
             .map_err(fault)?;
         // Filling the rest with small traces would prefer them.
@@ -90,7 +90,7 @@ impl Traces {
                 total <= spans_max
             }
         });
-        Ok(ForeignSample {
+        Ok(ExternalSample {
             stored,
             range: starts.map(|(first, last)| TimeRange::around(first).union(TimeRange::around(last))),
             traces: sample,

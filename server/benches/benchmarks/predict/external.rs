@@ -49,8 +49,8 @@ pub fn error_rows() -> Vec<Row> {
         }
     };
     vec![
-        row("foreign_merge_p50", &merged, &split),
-        row("foreign_split_p50", &split, &merged),
+        row("external_merge_p50", &merged, &split),
+        row("external_split_p50", &split, &merged),
     ]
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cleave_protocol::TraceId;
-use cleave_protocol::api::foreign_edges::TimeRange;
+use cleave_protocol::api::external_edges::TimeRange;
 use cleave_protocol::api::problem::Problem;
 use cleave_protocol::api::traces::Imported;
 

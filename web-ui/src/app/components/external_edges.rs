@@ -1,13 +1,13 @@
-//! Table of the edges of foreign services, with their figures in stored traces.
+//! Table of the edges of external services, with their figures in stored traces.
 
 use std::cmp::Reverse;
 
-use cleave_protocol::api::foreign_edges::{EdgeEnd, EdgeEndKind, ForeignEdge, ForeignEdges};
+use cleave_protocol::api::external_edges::{EdgeEnd, EdgeEndKind, ExternalEdge, ExternalEdges};
 use leptos::prelude::*;
 
 use crate::app::components::table::{self, Column};
 use crate::app::shell;
-use crate::{foreign, format};
+use crate::{external, format};
 
 const COLUMNS: [Column<'static>; 6] = [
     Column::new(
@@ -44,13 +44,13 @@ const COLUMNS: [Column<'static>; 6] = [
 ];
 
 /// Returns where the figures come from.
-pub fn source(edges: &ForeignEdges) -> String {
-    foreign::source(edges, shell::moment)
+pub fn source(edges: &ExternalEdges) -> String {
+    external::source(edges, shell::moment)
 }
 
 /// Returns the table. The edges with the most overhead come first.
-pub fn table(edges: &ForeignEdges) -> AnyView {
-    let mut sorted: Vec<&ForeignEdge> = edges.edges.iter().collect();
+pub fn table(edges: &ExternalEdges) -> AnyView {
+    let mut sorted: Vec<&ExternalEdge> = edges.edges.iter().collect();
     sorted.sort_by_key(|edge| {
         let overhead = edge
             .overhead
@@ -67,32 +67,32 @@ pub fn table(edges: &ForeignEdges) -> AnyView {
         view! { <p class="small faint">{text}" left out."</p> }
     });
     view! {
-        {table::table("foreign-table", &COLUMNS, rows)}
+        {table::table("external-table", &COLUMNS, rows)}
         {omitted}
     }
     .into_any()
 }
 
-fn row(edge: &ForeignEdge) -> AnyView {
+fn row(edge: &ExternalEdge) -> AnyView {
     let failed = (edge.errors > 0).then(|| format!(" {} failed", format::count(edge.errors)));
     let share = edge
         .overhead
         .map_or_else(|| "–".to_owned(), |overhead| format::percent(overhead.share, 1.0));
     view! {
-        <tr data-foreign-edge=format!("{} -> {}", edge.caller.name, edge.callee.name)>
+        <tr data-external-edge=format!("{} -> {}", edge.caller.name, edge.callee.name)>
             <td>{end(&edge.caller)}<span class="faint">" → "</span>{end(&edge.callee)}<span class="small bad">{failed}</span></td>
             <td class="num">{format::count(edge.calls)}</td>
             <td class="num wide">{format::duration(edge.p50_ns)}</td>
             <td class="num wide">{format::duration(edge.p99_ns)}</td>
-            <td class="num">{foreign::duration(edge.overhead.map(|overhead| overhead.p50_ns))}</td>
+            <td class="num">{external::duration(edge.overhead.map(|overhead| overhead.p50_ns))}</td>
             <td class="num wide strong">{share}</td>
         </tr>
     }
     .into_any()
 }
 
-/// Returns a name, with its kind unless it is a foreign service.
+/// Returns a name, with its kind unless it is an external service.
 fn end(end: &EdgeEnd) -> AnyView {
-    let kind = (end.kind != EdgeEndKind::Service).then(|| format!(" ({})", foreign::kind_label(end.kind)));
+    let kind = (end.kind != EdgeEndKind::Service).then(|| format!(" ({})", external::kind_label(end.kind)));
     view! { <bdi class="strong">{end.name.clone()}</bdi><span class="small soft">{kind}</span> }.into_any()
 }

@@ -1,13 +1,13 @@
 //! Texts about external services: programs that Cleave knows only from their traces.
 //!
 //! Their numbers are counts in stored traces, never rates. Not here: the boxes and lines of their map
-//! (`foreign/diagram.rs`), and the changes that the user tries on it (`foreign/plan.rs`).
+//! (`external/diagram.rs`), and the changes that the user tries on it (`external/plan.rs`).
 
 pub mod diagram;
 pub mod import_report;
 pub mod plan;
 
-use cleave_protocol::api::foreign_edges::{EdgeEndKind, ForeignEdges};
+use cleave_protocol::api::external_edges::{EdgeEndKind, ExternalEdges};
 use cleave_protocol::api::predictions::{ChangeRange, PredictedOperation, Prediction};
 
 use crate::format;
@@ -26,7 +26,7 @@ pub fn kind_label(kind: EdgeEndKind) -> &'static str {
 }
 
 /// Returns the heading of the map: `6 external services and 1 database`.
-pub fn title(edges: &ForeignEdges) -> String {
+pub fn title(edges: &ExternalEdges) -> String {
     let kinds = [
         (EdgeEndKind::Service, "external service", "external services"),
         (EdgeEndKind::Database, "database", "databases"),
@@ -53,7 +53,7 @@ pub fn recorded_program(prediction: &Prediction) -> Option<String> {
 }
 
 /// Returns where the numbers come from. `moment` formats a time.
-pub fn source(edges: &ForeignEdges, moment: impl Fn(u64) -> String) -> String {
+pub fn source(edges: &ExternalEdges, moment: impl Fn(u64) -> String) -> String {
     let mut text = format::plural(edges.traces_stored, "stored trace", "stored traces");
     if edges.traces_read < edges.traces_stored {
         text = format!("a sample of {} of {text}", format::count(edges.traces_read));
@@ -114,14 +114,14 @@ pub fn unknowns(prediction: &Prediction) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use cleave_protocol::api::foreign_edges::TimeRange;
+    use cleave_protocol::api::external_edges::TimeRange;
     use cleave_protocol::api::predictions::LatencyQuantiles;
 
     use super::*;
 
     #[test]
     fn a_sample_is_called_a_sample() {
-        let edges = ForeignEdges {
+        let edges = ExternalEdges {
             traces_stored: 5_000,
             traces_read: 2_000,
             range: Some(TimeRange {

@@ -10,7 +10,7 @@ use crate::name::HandlerName;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub struct ForeignEdgesQuery {
+pub struct ExternalEdgesQuery {
     /// Only traces that started at or after this time, in ms since the Unix epoch.
     pub since: Option<u64>,
     /// Only traces that started before this time, in ms since the Unix epoch.
@@ -48,8 +48,8 @@ impl TimeRange {
 
 /// External services and their edges, according to received and imported spans.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct ForeignEdges {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ForeignEdges"))]
+pub struct ExternalEdges {
     /// Number of stored traces of the period that have external spans.
     pub traces_stored: u64,
     /// Number of those that were read. If they are not all, they are an even sample of the period.
@@ -60,7 +60,7 @@ pub struct ForeignEdges {
     /// External services, also those without calls, and all other ends of the edges. Sorted by name.
     pub services: Vec<EdgeEnd>,
     /// Edges with at least one external end, sorted by caller and callee.
-    pub edges: Vec<ForeignEdge>,
+    pub edges: Vec<ExternalEdge>,
     /// Number of edges that were left out because there are too many. They are those with the fewest calls.
     pub edges_omitted: u64,
 }
@@ -94,8 +94,8 @@ pub enum EdgeEndKind {
 
 /// The calls from one caller to one callee in the traces that were read.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct ForeignEdge {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ForeignEdge"))]
+pub struct ExternalEdge {
     pub caller: EdgeEnd,
     pub callee: EdgeEnd,
     /// Number of calls or messages.
@@ -110,13 +110,13 @@ pub struct ForeignEdge {
     pub p99_ns: u64,
     /// Absent unless calls have spans of both the caller and the callee.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub overhead: Option<ForeignOverhead>,
+    pub overhead: Option<ExternalOverhead>,
 }
 
 /// Measured overhead of an edge: the time of the caller's span minus that of the callee's.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct ForeignOverhead {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ForeignOverhead"))]
+pub struct ExternalOverhead {
     /// Number of calls in which it was measured.
     pub calls: u64,
     /// Median overhead of a call.

@@ -1,7 +1,7 @@
 //! Marks traces that came from outside, and selects those with spans of other programs.
 
 use cleave_protocol::Span;
-use cleave_spans::otlp::is_foreign;
+use cleave_spans::otlp::is_external;
 use cleave_sqlite::{Connection, SqlError};
 use sqlx::sqlite::SqliteConnection;
 
@@ -14,7 +14,7 @@ const LATE_NS: u64 = 60_000_000_000;
 /// What a batch tells about the origin of a trace.
 pub(super) struct Origin {
     trace: i64,
-    pub(super) has_foreign: bool,
+    pub(super) has_external: bool,
     /// Time of the batch if it has a late span, otherwise 0.
     received_ns: u64,
 }
@@ -22,15 +22,15 @@ pub(super) struct Origin {
 impl Origin {
     /// Returns `None` if Cleave has just recorded all these spans, which is the usual case.
     pub(super) fn new<'a>(trace: i64, spans: impl Iterator<Item = &'a Span>, now_ns: u64) -> Option<Self> {
-        let mut has_foreign = false;
+        let mut has_external = false;
         let mut is_late = false;
         for span in spans {
-            has_foreign = has_foreign || (span.transport.is_none() && is_foreign(span));
+            has_external = has_external || (span.transport.is_none() && is_external(span));
             is_late |= now_ns.saturating_sub(span.start_unix_ns.saturating_add(span.duration_ns)) > LATE_NS;
         }
-        (has_foreign || is_late).then_some(Self {
+        (has_external || is_late).then_some(Self {
             trace,
-            has_foreign,
+            has_external,
             received_ns: if is_late { now_ns } else { 0 },
         })
     }
@@ -42,7 +42,7 @@ pub(super) fn mark(connection: &Connection, origins: &[Origin]) -> Result<(), Sq
         "UPDATE traces SET has_foreign = max(has_foreign, ?), received_at = max(received_at, ?) WHERE id = ?",
         origins.iter().map(|origin| {
             (
-                origin.has_foreign,
+                origin.has_external,
                 saturating_i64(origin.received_ns),
                 origin.trace,
             )
@@ -58,7 +58,7 @@ pub(super) fn exists_up_to(connection: &Connection, last: i64) -> Result<bool, S
     )
 }
 
-/// Returns the number of foreign traces that started in a period, with their first and their last start.
+/// Returns the number of external traces that started in a period, with their first and their last start.
 pub(crate) async fn count(
     connection: &mut SqliteConnection,
     (from_ns, to_ns): (i64, i64),
@@ -75,7 +75,7 @@ pub(crate) async fn count(
     Ok((count.unsigned_abs(), starts))
 }
 
-/// Returns foreign traces that started in a period. Every beginning of the list is an even sample, which changes little
+/// Returns external traces that started in a period. Every beginning of the list is an even sample, which changes little
 /// when traces are added.
 pub(crate) async fn sample(
     connection: &mut SqliteConnection,

@@ -55,7 +55,7 @@ fn dropped_traces_show_their_map_and_predictions() {
         import(&mut page, folder.path()).await;
         merge(&mut page).await;
         split(&mut page).await;
-        Gallery::new().take(&mut page, "map-foreign").await;
+        Gallery::new().take(&mut page, "map-external").await;
         read_edges(&mut page).await;
         let mut complaints = page.take_console_errors().await;
         // The browser reports the refusal of the damaged file.
@@ -228,7 +228,7 @@ async fn read_edges(page: &mut Page) {
             "–"
         ],
     ]);
-    wait_rows(page, "[data-foreign-edge]", &[0, 1, 2, 4, 5], rows).await;
+    wait_rows(page, "[data-external-edge]", &[0, 1, 2, 4, 5], rows).await;
     // Without a period, the map has the same services in place of its instructions.
     cleave::visit(page, "map").await;
     page.wait_for("[data-part='web']").await;

@@ -1,4 +1,4 @@
-//! Foreign services on the map: their calls in stored traces, and what merging or splitting them would do.
+//! External services on the map: their calls in stored traces, and what merging or splitting them would do.
 //!
 //! They are below the handlers. They have the page to themselves if there are no handlers, or if the address names a
 //! period. Dragging changes only the address, which holds the plan.
@@ -9,36 +9,36 @@ mod prediction;
 use std::time::Duration;
 
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::foreign_edges::{ForeignEdges, ForeignEdgesQuery};
+use cleave_protocol::api::external_edges::{ExternalEdges, ExternalEdgesQuery};
 use cleave_protocol::api::predictions::Prediction;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use crate::app::api;
-use crate::app::components::{async_state, badges, foreign_edges, period_fields};
+use crate::app::components::{async_state, badges, external_edges, period_fields};
 use crate::app::files::files;
 use crate::app::live::{FetchState, fetch_repeatedly, follow, live, store_result};
 use crate::app::navigation::{Navigation, navigation};
 use crate::app::optional::OptionalSignal;
 use crate::app::version::Version;
-use crate::foreign::plan::Plan;
+use crate::external::plan::Plan;
 use crate::period::Period;
 use crate::route::{MapUrl, Route};
-use crate::{foreign, format};
+use crate::{external, format};
 
 /// Interval between requests for the edges. Other programs can send spans at any time.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
 /// State that the parts of this map share.
 #[derive(Clone, Copy)]
-pub struct ForeignState {
+pub struct ExternalState {
     navigation: Navigation,
     address: Memo<MapUrl>,
     period: Memo<Period>,
     plan: Memo<Plan>,
-    fetched: RwSignal<FetchState<ForeignEdges>>,
+    fetched: RwSignal<FetchState<ExternalEdges>>,
     /// The fetched edges. Readers are not notified of a response without changes.
-    edges: Memo<Option<ForeignEdges>>,
+    edges: Memo<Option<ExternalEdges>>,
     has_services: Memo<bool>,
     /// Prediction without changes, which has the ranking and the modules.
     ranking: RwSignal<FetchState<Prediction>>,
@@ -50,7 +50,7 @@ pub struct ForeignState {
     reloads: RwSignal<u32>,
 }
 
-impl ForeignState {
+impl ExternalState {
     pub fn start() -> Self {
         let navigation = navigation();
         let address = Memo::new(move |previous: Option<&MapUrl>| match navigation.route.get() {
@@ -58,13 +58,13 @@ impl ForeignState {
             // Another page replaces this one, so nothing needs to be fetched.
             _ => previous.cloned().unwrap_or_default(),
         });
-        let fetched: RwSignal<FetchState<ForeignEdges>> = RwSignal::new(FetchState::Loading);
+        let fetched: RwSignal<FetchState<ExternalEdges>> = RwSignal::new(FetchState::Loading);
         let edges = Memo::new(move |_| fetched.map(Clone::clone));
         let reloads = files().imports();
         let ranking: RwSignal<FetchState<Prediction>> = RwSignal::new(FetchState::Loading);
         let recorded = Memo::new(move |previous: Option<&Option<String>>| {
             ranking
-                .map(foreign::recorded_program)
+                .map(external::recorded_program)
                 .unwrap_or_else(|| previous.cloned().flatten())
         });
         let state = Self {
@@ -101,12 +101,12 @@ impl ForeignState {
         state
     }
 
-    /// Returns true while it is not known whether there are foreign services.
+    /// Returns true while it is not known whether there are external services.
     pub fn loading(self) -> Memo<bool> {
         Memo::new(move |_| self.fetched.with(FetchState::is_loading))
     }
 
-    /// Returns true while the foreign services have the page to themselves.
+    /// Returns true while the external services have the page to themselves.
     pub fn alone(self) -> Memo<bool> {
         let handlers = live().handlers;
         let is_loading = self.loading();
@@ -123,7 +123,7 @@ impl ForeignState {
         };
         let reloads = self.reloads.try_get_untracked();
         let (since, until) = period.range(js_sys::Date::now() as u64);
-        let path = endpoints::FOREIGN_EDGES.query(&ForeignEdgesQuery { since, until });
+        let path = endpoints::FOREIGN_EDGES.query(&ExternalEdgesQuery { since, until });
         spawn_local(async move {
             let response = api::fetch(&path).await;
             // The user may have chosen another period, imported more, or closed the page.
@@ -181,17 +181,17 @@ impl ForeignState {
     fn title(self) -> String {
         match self.recorded.get() {
             Some(program) => format!("Recording of {program}"),
-            None => self.edges.map_or("External services".to_owned(), foreign::title),
+            None => self.edges.map_or("External services".to_owned(), external::title),
         }
     }
 
     fn source(self) -> Option<String> {
-        self.edges.map(foreign_edges::source)
+        self.edges.map(external_edges::source)
     }
 }
 
 /// Returns the page without handlers.
-pub fn page(state: ForeignState) -> AnyView {
+pub fn page(state: ExternalState) -> AnyView {
     view! {
         {badges::page_header(move || state.title(), move || state.source(), import_button())}
         {content(state)}
@@ -218,11 +218,11 @@ pub fn invitation() -> AnyView {
     .into_any()
 }
 
-/// Returns the part of the page below the handlers, if there are foreign services.
-pub fn section(state: ForeignState) -> AnyView {
+/// Returns the part of the page below the handlers, if there are external services.
+pub fn section(state: ExternalState) -> AnyView {
     let section = move || {
         view! {
-            <div class="foreign-head">
+            <div class="external-head">
                 <h2>{move || state.title()}</h2>
                 <p class="soft small">{move || state.source()}</p>
             </div>
@@ -232,7 +232,7 @@ pub fn section(state: ForeignState) -> AnyView {
     (move || state.has_services.get().then(section)).into_any()
 }
 
-fn content(state: ForeignState) -> AnyView {
+fn content(state: ExternalState) -> AnyView {
     let choose_period = move |period| {
         let address = MapUrl {
             period,
@@ -257,7 +257,7 @@ fn content(state: ForeignState) -> AnyView {
         }
     };
     view! {
-        <div data-foreign="">
+        <div data-external="">
             {fields}
             {async_state::single(state.fetched, move || state.reload(), move || services.into_any())}
         </div>
@@ -265,7 +265,7 @@ fn content(state: ForeignState) -> AnyView {
     .into_any()
 }
 
-fn map_and_predictions(state: ForeignState) -> AnyView {
+fn map_and_predictions(state: ExternalState) -> AnyView {
     let count = move || {
         let count = state.edges.map_or(0, |edges| edges.edges.len());
         format::plural(count as u64, "edge as a table", "edges as a table")
@@ -273,13 +273,13 @@ fn map_and_predictions(state: ForeignState) -> AnyView {
     view! {
         {prediction::report(state)}
         <div>
-            <section class="card map-card foreign-card">
+            <section class="card map-card external-card">
                 {drawing::drawing(state)}
                 <details class="map-edges">
                     <summary class="small">{count}</summary>
-                    {move || state.edges.map(foreign_edges::table)}
+                    {move || state.edges.map(external_edges::table)}
                 </details>
-                <p class="small faint" id="foreign-hint">
+                <p class="small faint" id="external-hint">
                     "Labels show the median overhead of a call, or the number of calls if that is unknown. Drag a service onto another \
                      one, or a module out of its service, to see a prediction. Your system does not change. Keyboard: J and K select, M moves."
                 </p>

@@ -1,6 +1,6 @@
-//! `Plan`: the merges and splits that the user tries on the map of foreign services. It is a part of the address.
+//! `Plan`: the merges and splits that the user tries on the map of external services. It is a part of the address.
 
-use cleave_protocol::api::foreign_edges::EdgeEndKind;
+use cleave_protocol::api::external_edges::EdgeEndKind;
 use cleave_protocol::api::predictions::PredictionRequest;
 
 use super::diagram::Part;
