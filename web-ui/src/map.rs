@@ -1,11 +1,11 @@
 //! Placement changes on the map: the target of a drop and the resulting placement.
 //!
-//! A move changes only the node of one handler. Not here: its cost (`map/forecast.rs`), the layout, which the server
+//! A move changes only the node of one handler. Not here: its cost (`map/prediction.rs`), the layout, which the server
 //! computes, the history (`map/history.rs`) and hidden handlers (`map/find.rs`).
 
 pub mod find;
-pub mod forecast;
 pub mod history;
+pub mod prediction;
 
 use std::collections::BTreeMap;
 

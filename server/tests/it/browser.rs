@@ -610,7 +610,7 @@ impl Tour {
         edges::choose_period(cleave).await;
         map::sort_and_follow_suggestion(cleave, "frontend-currency").await;
         self.gallery.take(cleave, "map-proposed").await;
-        self.assert_no_console_errors("the bill").await;
+        self.assert_no_console_errors("the costs of edges").await;
     }
 
     async fn look_at_lists(&mut self) {

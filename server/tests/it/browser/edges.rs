@@ -6,9 +6,9 @@ const PERIOD: &str = "[data-action='period']";
 
 /// Reads rate, errors, latency and a typical trace of the open edge.
 pub(super) async fn read_activity(page: &mut Page) {
-    page.wait_for(".bill-activity [data-example='typical']").await;
+    page.wait_for(".costs-activity [data-example='typical']").await;
     let charts = page
-        .texts(".bill-activity .activity-chart figcaption span:first-child")
+        .texts(".costs-activity .activity-chart figcaption span:first-child")
         .await;
     assert_eq!(charts, ["calls", "failed", "p99"]);
 }
@@ -22,7 +22,7 @@ pub(super) async fn choose_period(page: &mut Page) {
         "location.search.includes('minutes=60') && /[1-9][\\d,]* requests? of this period/.test(document.querySelector('.top p').innerText)",
     )
     .await;
-    page.wait_for(".bill-detail .steps tbody tr").await;
+    page.wait_for(".costs-detail .steps tbody tr").await;
     page.select_option(PERIOD, "between").await;
     page.wait_until(
         "two times",

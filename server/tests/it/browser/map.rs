@@ -257,10 +257,10 @@ pub(super) async fn return_to_now(page: &mut Page) {
 /// Opens an edge of the cost table and reads its nine stages.
 pub(super) async fn open_edge(page: &mut Page, edge: &str) {
     page.click(&format!("tr[data-edge='{edge}'] .row-link")).await;
-    page.wait_for(".bill-detail .steps tbody tr").await;
-    let steps = page.texts(".bill-detail .steps tbody tr").await;
+    page.wait_for(".costs-detail .steps tbody tr").await;
+    let steps = page.texts(".costs-detail .steps tbody tr").await;
     assert!(steps.len() >= 9, "{steps:?}");
-    let transports = page.texts(".bill-detail .prices .way").await;
+    let transports = page.texts(".costs-detail .prices .way").await;
     assert_eq!(transports, ["direct", "codec", "uds", "tcp", "quic"]);
     page.wait_until(
         "the edge in the address",

@@ -133,9 +133,9 @@ async fn read_edges_without_calls_together(page: &mut Page, home: &Home) {
 
     // Two edges have this caller and interface. Only this one opens, and only its traces are found.
     page.click("tr[data-edge='ingress-notes'] .row-link").await;
-    page.wait_for(".bill-detail").await;
-    assert_eq!(page.texts(".bill-detail").await.len(), 1);
-    let overheads = page.texts(".bill-detail .prices td:nth-child(2)").await;
+    page.wait_for(".costs-detail").await;
+    assert_eq!(page.texts(".costs-detail").await.len(), 1);
+    let overheads = page.texts(".costs-detail .prices td:nth-child(2)").await;
     assert!(
         overheads.len() == 5 && overheads.iter().all(|text| text.starts_with('≈')),
         "{overheads:?}"
@@ -162,20 +162,20 @@ fn overheads_of_users(home: &Home, requests: u32) -> [u64; 2] {
 
 /// "Before" is from this placement, and "measured" waits for calls, although calls over QUIC are stored.
 async fn split_users(page: &mut Page, home: &Home, gallery: &Gallery) {
-    let forecast_has =
+    let prediction_has =
         |text: &str| format!("document.querySelector('[data-move]').innerText.includes({text:?})");
     cleave::visit(page, "map").await;
     map::open_menu(page, "users").await;
     page.wait_until(
-        "a forecast without a measurement",
-        &forecast_has("not measured yet"),
+        "a prediction without a measurement",
+        &prediction_has("not measured yet"),
     )
     .await;
     send(home, ALL, 5);
     let [http, wit] = overheads_of_users(home, 5).map(duration);
     // The page has the same report when it fetches the next one.
     map::wait_new_costs(page).await;
-    page.wait_until("a forecast of more overhead", &forecast_has("with +"))
+    page.wait_until("a prediction of more overhead", &prediction_has("with +"))
         .await;
     page.click("[data-move='users on its own']").await;
     page.wait_for("[data-plan='done']").await;

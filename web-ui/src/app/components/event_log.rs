@@ -15,7 +15,7 @@ pub fn entries(list: RwSignal<FetchState<Vec<LifecycleEvent>>>) -> AnyView {
     let all = move || list.map_or_default(Clone::clone);
     // The numbers begin again when the server restarts.
     view! {
-        <ul class="chronicle"><For each=all key=|event| (event.number, event.unix_ms) children=|event| entry(&event) /></ul>
+        <ul class="event-log"><For each=all key=|event| (event.number, event.unix_ms) children=|event| entry(&event) /></ul>
     }
     .into_any()
 }
@@ -31,7 +31,7 @@ fn entry(entry: &LifecycleEvent) -> AnyView {
         <li data-happening=label>
             <time class="num-left faint">{shell::time_of_day(entry.unix_ms)}</time>
             <span class=class>{label}</span>
-            <span class="chronicle-text">{who}" "<span class="soft">{prose::with_code(&headlines::sentence_case(&entry.text))}"."</span></span>
+            <span class="event-log-text">{who}" "<span class="soft">{prose::with_code(&headlines::sentence_case(&entry.text))}"."</span></span>
         </li>
     }
     .into_any()

@@ -221,7 +221,7 @@ pub fn page() -> AnyView {
     view! {
         {badges::page_header(title, about, move || (!is_external.get()).then(legend))}
         {period_fields::fields(period, "Newest requests", choose_period)}
-        <section class="card flush bill-card" hidden=is_external>
+        <section class="card flush costs-card" hidden=is_external>
             {async_state::single(edges.costs, move || fetch_costs(edges.costs, period), data)}
         </section>
         {external::card(external, period)}
@@ -275,7 +275,7 @@ fn table(edges: EdgesState) -> AnyView {
         })
         .collect();
     view! {
-        <table class="rows bill">
+        <table class="rows costs">
             <thead><tr>{headers}</tr></thead>
             <For each=keys key=Clone::clone children=move |wanted| edges.row(wanted, longest) />
         </table>

@@ -139,7 +139,7 @@ fn handlers_page(services: ExternalState) -> AnyView {
             </div>
             {side_panel::panel(view)}
         </div>
-        {placement_change::drag_forecast(view)}
+        {placement_change::drag_prediction(view)}
         {faults::card(view)}
         {history_slider::card(view)}
         {external::section(services)}

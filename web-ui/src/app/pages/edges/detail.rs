@@ -60,8 +60,8 @@ pub fn row(edge: Memo<Option<EdgeCost>>, period: Memo<Period>) -> AnyView {
         Some(activity(edge, period.get_untracked()))
     });
     view! {
-        <tr class="bill-open"><td colspan="10">
-            <div class="bill-detail">
+        <tr class="costs-open"><td colspan="10">
+            <div class="costs-detail">
                 <div>{part(stages)}</div>
                 <div class="stack">{part(transport_costs)} {queue_note(edge)} {links(edge, period)}</div>
             </div>
@@ -79,7 +79,7 @@ fn activity(edge: &EdgeCost, period: Period) -> AnyView {
         Period::Last(_) | Period::Between(..) => format!("{subject}: last hour, and traces of the period"),
     };
     let range = period.range(js_sys::Date::now() as u64);
-    view! { <div class="bill-activity"><h2>{title}</h2>{activity_of_edge(edge.into(), range)}</div> }
+    view! { <div class="costs-activity"><h2>{title}</h2>{activity_of_edge(edge.into(), range)}</div> }
         .into_any()
 }
 

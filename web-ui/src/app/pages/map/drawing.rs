@@ -217,7 +217,7 @@ fn handler_box(view: MapState, name: HandlerName) -> AnyView {
         <a
             {..placed(rect)}
             class=move || format!("map-handler {}", hue())
-            class:sick=is_failing
+            class:failing=is_failing
             class:uneasy=has_warning
             class:dragged=is_dragged
             class:faulty=move || fault.is_some()

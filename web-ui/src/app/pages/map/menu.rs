@@ -171,7 +171,7 @@ pub fn popup(
         .into_any()
 }
 
-/// Returns the entry of a move, with its forecast.
+/// Returns the entry of a move, with its prediction.
 fn entry(view: MapState, change: Move, label: String) -> AnyView {
     let to = describe_move(&change);
     let predicted = change.clone();
@@ -181,7 +181,7 @@ fn entry(view: MapState, change: Move, label: String) -> AnyView {
     };
     view! {
         <button role="menuitem" data-move=to on:click=act>
-            <b>{label}</b><span class="small soft">{move || placement_change::forecast(view, &predicted)}</span>
+            <b>{label}</b><span class="small soft">{move || placement_change::prediction(view, &predicted)}</span>
         </button>
     }
     .into_any()

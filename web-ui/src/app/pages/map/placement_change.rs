@@ -1,4 +1,4 @@
-//! Move of a handler: the forecast, the change itself and the measured result.
+//! Move of a handler: the prediction, the change itself and the measured result.
 
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
@@ -12,7 +12,7 @@ use crate::app::optional::OptionalSignal;
 use crate::app::{api, focus};
 use crate::format;
 use crate::headlines::sentence_case;
-use crate::map::forecast::{Forecast, Outcome};
+use crate::map::prediction::{MovePrediction, Outcome};
 use crate::map::{self, Move};
 
 /// Handler that is being dragged.
@@ -33,7 +33,7 @@ pub struct DragState {
 #[derive(Debug, Clone, PartialEq)]
 struct PendingChange {
     change: Move,
-    forecast: Forecast,
+    prediction: MovePrediction,
     before: Placement,
     wanted: Placement,
     generation: u64,
@@ -79,19 +79,19 @@ impl ChangeState {
 }
 
 /// Returns the effects of a move, and the placement after it. Returns `None` if it names an unknown handler.
-fn plan(view: MapState, status: &PlacementStatus, change: &Move) -> Option<(Forecast, Placement)> {
+fn plan(view: MapState, status: &PlacementStatus, change: &Move) -> Option<(MovePrediction, Placement)> {
     let before = map::places(status);
     let after = map::apply_move(&before, change)?;
     let wanted = map::to_placement(&after, status.of_operator());
-    let forecast = view.costs.with(|costs| {
+    let prediction = view.costs.with(|costs| {
         let edges = costs.ready().map_or(&[][..], |costs| &costs.edges);
-        Forecast::new(edges, before, after, status.of_operator().transport_options())
+        MovePrediction::new(edges, before, after, status.of_operator().transport_options())
     });
-    Some((forecast, wanted))
+    Some((prediction, wanted))
 }
 
-/// Returns the forecast as a sentence, or that it is not available yet.
-pub fn forecast(view: MapState, change: &Move) -> String {
+/// Returns the prediction as a sentence, or that it is not available yet.
+pub fn prediction(view: MapState, change: &Move) -> String {
     if view.costs.is_none() {
         return "Estimating the cost …".to_owned();
     }
@@ -99,7 +99,7 @@ pub fn forecast(view: MapState, change: &Move) -> String {
         .live
         .placement
         .and_then(|placement| plan(view, placement, change));
-    planned.map_or_else(String::new, |(forecast, _)| forecast.sentence())
+    planned.map_or_else(String::new, |(prediction, _)| prediction.sentence())
 }
 
 /// Submits the move to the server.
@@ -111,7 +111,7 @@ pub fn apply_move(view: MapState, change: Move) {
             status.of_operator().clone(),
         ))
     });
-    let Some(((forecast, wanted), before)) = planned else {
+    let Some(((prediction, wanted), before)) = planned else {
         let text = format!("{} no longer exists", map::describe_move(&change));
         view.change.error.set(Some(text));
         return;
@@ -129,7 +129,7 @@ pub fn apply_move(view: MapState, change: Move) {
         move |accepted| {
             view.change.pending.set(Some(PendingChange {
                 change,
-                forecast,
+                prediction,
                 before,
                 wanted,
                 generation: accepted.generation,
@@ -201,7 +201,7 @@ fn failed(state: ChangeState, error: &str) -> AnyView {
 }
 
 /// Returns what a drop would do. It lies over the top of the window, because the map must not move during a drag.
-pub fn drag_forecast(view: MapState) -> AnyView {
+pub fn drag_prediction(view: MapState) -> AnyView {
     let dragged = Memo::new(move |_| {
         let drag = view.change.drag.get().filter(|drag| drag.is_past_threshold)?;
         Some((drag.handler, drag.change))
@@ -223,7 +223,7 @@ fn dragging(view: MapState, handler: &HandlerName, change: Option<Move>) -> AnyV
         .into_any(),
         Some(change) => view! {
             <h2 data-plan="drag">{sentence_case(&map::describe_move(&change))}</h2>
-            <p class="small soft">{move || forecast(view, &change)}</p>
+            <p class="small soft">{move || prediction(view, &change)}</p>
         }
         .into_any(),
     }
@@ -235,7 +235,7 @@ fn proposal(view: MapState, change: Move) -> AnyView {
     let close = move |_| view.edit_address(|address| address.change = None);
     view! {
         <h2 data-plan="proposed">"Proposed: " {text}</h2>
-        <p class="small soft">{move || forecast(view, &shown)}</p>
+        <p class="small soft">{move || prediction(view, &shown)}</p>
         <p class="buttons">
             <button class="btn small go" data-action="do-it" on:click=move |_| apply_move(view, change.clone())>"Apply"</button>
             <button class="btn small" data-action="not-now" on:click=close>"Cancel"</button>
@@ -247,7 +247,7 @@ fn proposal(view: MapState, change: Move) -> AnyView {
 fn outcome(view: MapState, pending: PendingChange) -> AnyView {
     let PendingChange {
         change,
-        forecast,
+        prediction,
         before,
         generation,
         ..
@@ -260,10 +260,10 @@ fn outcome(view: MapState, pending: PendingChange) -> AnyView {
     let key = move || if is_settled.get() { "done" } else { "under-way" };
     let label = move || if is_settled.get() { "done" } else { "in progress" };
     let costs = move || {
-        let outcomes = view.costs.map(|costs| forecast.outcomes(costs));
+        let outcomes = view.costs.map(|costs| prediction.outcomes(costs));
         match outcomes.filter(|outcomes| !outcomes.is_empty()) {
             Some(outcomes) => comparison_table(&outcomes),
-            None => view! { <p class="small soft">{forecast.sentence()}</p> }.into_any(),
+            None => view! { <p class="small soft">{prediction.sentence()}</p> }.into_any(),
         }
     };
     let back = match before.mode {

@@ -23,7 +23,7 @@ pub fn card(page: MessagePage) -> AnyView {
     view! {
         <section class="card" aria-label="History">
             <h2>"History"</h2>
-            <ul class="chronicle message-history">
+            <ul class="event-log message-history">
                 {entry(current_state)}
                 // A full history drops its oldest attempt, so the numbers move on.
                 <For
@@ -74,7 +74,7 @@ fn current_state(detail: &MessageDetail) -> AnyView {
         <li data-state=label>
             <time class="num-left faint">{time}</time>
             <span class=class>{label}</span>
-            <span class="chronicle-text">{error}<span class="soft">{text}</span>" "{(has_own_trace || has_only_last).then_some(trace)}</span>
+            <span class="event-log-text">{error}<span class="soft">{text}</span>" "{(has_own_trace || has_only_last).then_some(trace)}</span>
         </li>
     }
     .into_any()
@@ -85,7 +85,7 @@ fn failed_attempt(number: usize, attempt: &Attempt) -> AnyView {
         <li data-attempt=number.to_string()>
             <time class="num-left faint">{moment(attempt.ended_unix_ms)}</time>
             <span class="state bad">"failed"</span>
-            <span class="chronicle-text">{error_text(&attempt.error)}" "{trace_link(attempt.trace, "Trace")}</span>
+            <span class="event-log-text">{error_text(&attempt.error)}" "{trace_link(attempt.trace, "Trace")}</span>
         </li>
     }
     .into_any()
@@ -102,7 +102,7 @@ fn sent(detail: &MessageDetail) -> AnyView {
         <li data-state="sent">
             <time class="num-left faint">{moment(message.enqueued_unix_ms)}</time>
             <span class="state soft">"sent"</span>
-            <span class="chronicle-text"><span class="soft">"by "</span>{badges::handler_link(&detail.caller)}" "{trace_link(message.trace, "Trace")}</span>
+            <span class="event-log-text"><span class="soft">"by "</span>{badges::handler_link(&detail.caller)}" "{trace_link(message.trace, "Trace")}</span>
         </li>
     }
     .into_any()

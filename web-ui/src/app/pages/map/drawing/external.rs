@@ -49,7 +49,7 @@ fn external_box(view: MapState, name: HandlerName) -> AnyView {
         <a
             {..placed(rect)}
             class=format!("map-handler map-external {kind}")
-            class:sick=is_failing
+            class:failing=is_failing
             class:matching=move || view.found.with(|found| found.iter().any(is_own))
             draggable="false"
             data-row=""

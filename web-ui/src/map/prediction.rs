@@ -1,4 +1,4 @@
-//! `Forecast`: the edges whose transport a move changes, with their overhead before it, the predicted one, and the one
+//! `MovePrediction`: the edges whose transport a move changes, with their overhead before it, the predicted one, and the one
 //! that is measured after it.
 //!
 //! Promises: a measurement is used only for a placement in which its transport is possible. So a report that is older
@@ -14,7 +14,7 @@ use crate::format;
 
 /// Effects of a move, as known before it.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Forecast {
+pub struct MovePrediction {
     before: Places,
     after: Places,
     /// Edges that change, the busiest of those that requests wait for first.
@@ -45,28 +45,28 @@ pub struct Outcome {
     pub measured: Option<(u64, u32)>,
 }
 
-impl Forecast {
+impl MovePrediction {
     /// `options` are the transport settings of the placement.
     pub fn new(costs: &[EdgeCost], before: Places, after: Places, options: TransportOptions) -> Self {
         let is_moved = |handler: &HandlerName| before.get(handler) != after.get(handler);
         let is_used = costs
             .iter()
             .any(|edge| is_moved(&edge.caller) || is_moved(&edge.callee));
-        let mut forecast = Self {
+        let mut prediction = Self {
             before,
             after,
             effects: Vec::new(),
             is_used,
         };
-        let changing = costs.iter().filter(|edge| forecast.changes(edge));
-        let effects = changing.filter_map(|edge| forecast.effect(edge, options));
-        forecast.effects = effects.collect();
-        forecast.effects.sort_by(|a, b| {
+        let changing = costs.iter().filter(|edge| prediction.changes(edge));
+        let effects = changing.filter_map(|edge| prediction.effect(edge, options));
+        prediction.effects = effects.collect();
+        prediction.effects.sort_by(|a, b| {
             b.is_awaited
                 .cmp(&a.is_awaited)
                 .then(b.rate_per_s.total_cmp(&a.rate_per_s))
         });
-        forecast
+        prediction
     }
 
     fn changes(&self, edge: &EdgeCost) -> bool {
@@ -180,14 +180,14 @@ mod tests {
     use super::*;
     use crate::edge_costs::tests::{costs, edge};
 
-    /// Returns the forecast for moving `cart` out of the home node.
-    fn split_cart(edges: &[EdgeCost], transport: Option<TransportSetting>) -> Forecast {
+    /// Returns the prediction for moving `cart` out of the home node.
+    fn split_cart(edges: &[EdgeCost], transport: Option<TransportSetting>) -> MovePrediction {
         let places = |node: &str| Places::from([("cart".parse().unwrap(), NodeName::parse(node).unwrap())]);
         let options = TransportOptions {
             transport,
             ..TransportOptions::default()
         };
-        Forecast::new(edges, places("home"), places("cart"), options)
+        MovePrediction::new(edges, places("home"), places("cart"), options)
     }
 
     #[test]
