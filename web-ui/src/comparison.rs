@@ -2,7 +2,7 @@
 
 use cleave_protocol::api::diff::{Diff, DiffPath, DiffSide, Shift, Verdict};
 
-use crate::format;
+use crate::format::{self, signed};
 
 /// Sort order of the rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -47,16 +47,6 @@ pub fn verdict_label(shift: &Shift) -> (String, &'static str) {
         Verdict::Shorter => (format!("B {label}"), "b-better"),
         Verdict::Same => (label, "equivalent"),
         Verdict::Undecided => (label, "inconclusive"),
-    }
-}
-
-/// Formats a signed duration: `+1.20 ms`, `−58.0 µs`, `±0`.
-pub fn signed(ns: i64) -> String {
-    let size = format::duration(ns.unsigned_abs());
-    match ns {
-        0 => "±0".to_owned(),
-        1.. => format!("+{size}"),
-        _ => format!("−{size}"),
     }
 }
 

@@ -260,15 +260,6 @@ pub fn prediction_basis(cost: &TransportCost) -> String {
     }
 }
 
-/// Formats a signed duration: `+152 µs`, `−4.1 ms`, `±0`.
-pub fn signed(ns: i64) -> String {
-    match ns {
-        0 => "±0".to_owned(),
-        1.. => format!("+{}", format::duration(ns.unsigned_abs())),
-        _ => format!("−{}", format::duration(ns.unsigned_abs())),
-    }
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
     use cleave_protocol::api::edge_costs::CostSample;
@@ -408,7 +399,7 @@ pub(crate) mod tests {
             prediction_basis(&join.predicted),
             "estimated from 9 earlier calls of this edge"
         );
-        assert_eq!(signed(join.predicted.request_ns), "−148 µs");
+        assert_eq!(format::signed(join.predicted.request_ns), "−148 µs");
         // Built-in handlers cannot move, so their caller moves.
         let state = suggested_change(&edge("cart", "state", Transport::Direct, 2_000)).unwrap();
         assert_eq!(state.handler.as_str(), "cart");

@@ -29,6 +29,16 @@ pub fn duration(ns: u64) -> String {
     }
 }
 
+/// Formats a signed duration: `+1.20 ms`, `−58.0 µs`, `±0`.
+pub fn signed(ns: i64) -> String {
+    let size = duration(ns.unsigned_abs());
+    match ns {
+        0 => "±0".to_owned(),
+        1.. => format!("+{size}"),
+        _ => format!("−{size}"),
+    }
+}
+
 /// Formats a percentile of an edge, which is 0 if it had no calls.
 pub fn latency(ns: u64) -> String {
     if ns == 0 { "–".to_owned() } else { duration(ns) }

@@ -8,7 +8,7 @@ use cleave_protocol::api::edge_costs::{CostSample, EdgeCost, EdgeCosts, Transpor
 use cleave_protocol::{HandlerName, NodeName, Transport, TransportOptions};
 
 use super::Places;
-use crate::edge_costs::{prediction_basis, signed};
+use crate::edge_costs::prediction_basis;
 use crate::edge_id::EdgeId;
 use crate::format;
 
@@ -112,7 +112,7 @@ impl MovePrediction {
         };
         let predicted_ns = busiest.predicted.overhead_ns;
         let (what, unknown) = match busiest.before_ns {
-            Some(before_ns) => (signed(predicted_ns as i64 - before_ns as i64), ""),
+            Some(before_ns) => (format::signed(predicted_ns as i64 - before_ns as i64), ""),
             None => (
                 format!("{} of overhead", format::duration(predicted_ns)),
                 " Its overhead in this placement is not measured yet.",

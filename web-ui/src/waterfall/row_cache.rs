@@ -93,10 +93,7 @@ impl<'a> RowRef<'a> {
             parts.push(format!("handled {}", queue_delay(later.wait_ns)));
         }
         if let Some(ns) = row.moved_ns {
-            parts.push(format!(
-                "moved by {} for clock skew",
-                crate::comparison::signed(ns)
-            ));
+            parts.push(format!("moved by {} for clock skew", crate::format::signed(ns)));
         }
         if row.orphan {
             parts.push("caller not recorded".to_owned());

@@ -55,17 +55,12 @@ pub(super) struct TableUse {
     pub is_written: bool,
 }
 
-/// Returns the first of these attributes that a span has.
-pub(super) fn first_text<'s>(span: &'s Span, keys: &[&str]) -> Option<&'s str> {
-    let mut texts = keys.iter().filter_map(|key| span.text_attribute(key));
-    texts.find(|text| !text.is_empty()).map(AsRef::as_ref)
-}
-
 /// Returns the name of a span. It gets the path if it is only an HTTP method, and ids in a path become `…`.
 pub(super) fn operation(span: &Span) -> Cow<'_, str> {
-    let is_method =
-        first_text(span, METHODS).is_some_and(|method| span.name.trim_start_matches("HTTP ") == method);
-    let name = match is_method.then(|| first_text(span, PATHS)).flatten() {
+    let is_method = span
+        .first_text(METHODS)
+        .is_some_and(|method| span.name.trim_start_matches("HTTP ") == method);
+    let name = match is_method.then(|| span.first_text(PATHS)).flatten() {
         Some(path) => Cow::Owned(format!(
             "{} {}",
             span.name,
@@ -84,13 +79,13 @@ pub(super) fn operation(span: &Span) -> Cow<'_, str> {
 
 /// Returns true if the application has named the operation of a span.
 pub(super) fn is_route(span: &Span) -> bool {
-    first_text(span, &["http.route", "rpc.method"]).is_some()
+    span.first_text(&["http.route", "rpc.method"]).is_some()
 }
 
 /// Returns the function of a span with its file and line, if the span has a file. A recorded request has that of its view.
 pub(super) fn location(span: &Span) -> Option<String> {
-    let file = first_text(span, &["code.file.path", "code.filepath", "record.file"])?;
-    let function = first_text(span, &["code.function.name", "code.function"]);
+    let file = span.first_text(&["code.file.path", "code.filepath", "record.file"])?;
+    let function = span.first_text(&["code.function.name", "code.function"]);
     let line = span
         .int_attribute("code.line.number")
         .or_else(|| span.int_attribute("code.lineno"))
@@ -110,13 +105,13 @@ pub(crate) fn file_and_line(location: &str) -> &str {
 /// Returns true for a span of a browser or of an app on a phone.
 pub(super) fn is_from_device(span: &Span) -> bool {
     let is_device = |key: &str| key.starts_with("resource.browser.") || key.starts_with("resource.device.");
-    first_text(span, &["resource.telemetry.sdk.language"]) == Some("webjs")
+    span.first_text(&["resource.telemetry.sdk.language"]) == Some("webjs")
         || span.attributes.iter().any(|(key, _)| is_device(key))
 }
 
 /// Returns the host that a span calls, with its port.
 pub(super) fn server(span: &Span) -> Option<Cow<'_, str>> {
-    let Some(host) = first_text(span, &[fields::SERVER_ADDRESS, "net.peer.name"]) else {
+    let Some(host) = span.first_text(&[fields::SERVER_ADDRESS, "net.peer.name"]) else {
         return cleave_spans::service_calls::url_host(span).map(Cow::Borrowed);
     };
     let port = span
@@ -147,7 +142,7 @@ pub(super) fn statement_hash(span: &Span) -> u64 {
         &[DB_TABLES_READ],
         &[DB_TABLES_WRITTEN],
     ]
-    .map(|keys| first_text(span, keys))
+    .map(|keys| span.first_text(keys))
     .hash(&mut hasher);
     hasher.finish()
 }
@@ -172,9 +167,9 @@ pub fn table_attributes(text: &str, system: &str) -> [(&'static str, String); 2]
 
 /// Returns the statement of a span with its collection and with `?` in place of values, and the tables whose rows it uses.
 pub(super) fn statement(span: &Span) -> (String, Vec<TableUse>) {
-    let system = first_text(span, SYSTEMS).unwrap_or_default();
-    let found = describe(first_text(span, STATEMENTS).unwrap_or(&span.name), system);
-    let collection = first_text(span, COLLECTIONS);
+    let system = span.first_text(SYSTEMS).unwrap_or_default();
+    let found = describe(span.first_text(STATEMENTS).unwrap_or(&span.name), system);
+    let collection = span.first_text(COLLECTIONS);
     let table = |table: &str, is_written| TableUse {
         table: table.to_owned(),
         is_written,
@@ -184,13 +179,13 @@ pub(super) fn statement(span: &Span) -> (String, Vec<TableUse>) {
         (DB_TABLES_READ, &found.read, false),
         (DB_TABLES_WRITTEN, &found.written, true),
     ] {
-        match first_text(span, &[key]) {
+        match span.first_text(&[key]) {
             Some(stated) => tables.extend(stated.split(TABLE_SEPARATOR).map(|name| table(name, is_written))),
             None => tables.extend(named.iter().map(|name| table(name, is_written))),
         }
     }
     if let Some(collection) = collection.filter(|_| tables.is_empty()) {
-        let operation = first_text(span, OPERATIONS).unwrap_or(&span.name).to_lowercase();
+        let operation = span.first_text(OPERATIONS).unwrap_or(&span.name).to_lowercase();
         tables.push(table(
             collection,
             WRITES.iter().any(|word| operation.contains(word)),

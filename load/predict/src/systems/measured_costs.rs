@@ -6,7 +6,6 @@ use serde::Deserialize;
 
 use super::CALL_COST_NS_MAX;
 use super::call_costs::NewCost;
-use super::labels::first_text;
 use crate::assumptions::UNSEEN_FACTOR;
 use crate::engine::Bounds;
 
@@ -93,7 +92,7 @@ pub(super) struct MeasuredCosts {
 impl MeasuredCosts {
     /// Reads them from the resource of a span. Only the cost by rows is required.
     pub(super) fn read(span: &Span) -> Option<Self> {
-        let text = |key: &str| first_text(span, &[&format!("resource.{key}")]);
+        let text = |key: &str| span.first_text(&[&format!("resource.{key}")]);
         let curve = |key: &str| Curve::parse(text(key)?);
 
         let by_rows = curve(BY_ROWS)?;

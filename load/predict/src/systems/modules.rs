@@ -11,7 +11,6 @@ use cleave_protocol::api::predictions::{ModuleAttribute, PredictionRequest, Pric
 use cleave_protocol::{InvalidInput, Span, SpanKind, invalid, suggest};
 use cleave_spans::service_calls::{Name, Names};
 
-use super::labels::first_text;
 use super::list;
 use super::span_set::{Record, SpanSet};
 use super::workload::Workload;
@@ -103,22 +102,23 @@ impl By {
 
 /// Returns the module of a span by each attribute.
 pub(super) fn values<'s>(span: &'s Span, by: Option<&By>) -> [Option<Cow<'s, str>>; SLOTS] {
-    let function = || without_last_segment(first_text(span, &["code.function.name"])?);
+    let function = || without_last_segment(span.first_text(&["code.function.name"])?);
     // The span of a library, such as the client of a database, is part of the code that uses it.
     let is_used_library =
         |scope: &str| matches!(span.kind, SpanKind::Client | SpanKind::Producer) || is_library(scope);
     let by_key = match by {
-        Some(By::Key([key, of_resource])) => first_text(span, &[key.as_str(), of_resource.as_str()])
+        Some(By::Key([key, of_resource])) => span
+            .first_text(&[key.as_str(), of_resource.as_str()])
             .map(Cow::Borrowed)
             .or_else(|| Some(span.int_attribute(key)?.to_string().into())),
         _ => None,
     };
     [
-        first_text(span, MODULE_KEYS).map(Cow::Borrowed),
-        first_text(span, &["code.namespace"])
+        span.first_text(MODULE_KEYS).map(Cow::Borrowed),
+        span.first_text(&["code.namespace"])
             .or_else(function)
             .map(Cow::Borrowed),
-        first_text(span, &[fields::SCOPE_NAME])
+        span.first_text(&[fields::SCOPE_NAME])
             .filter(|scope| !is_used_library(scope))
             .map(Cow::Borrowed),
         by_key,

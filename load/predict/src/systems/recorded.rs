@@ -7,7 +7,6 @@ use cleave_protocol::api::predictions::ModelTable;
 use cleave_protocol::span::Value;
 use cleave_protocol::{Span, SpanKind};
 
-use super::labels::first_text;
 use super::measured_costs::Payload;
 
 /// Minimum number of requests of an operation. A recording has every call and a measured cost, so few are enough.
@@ -43,7 +42,7 @@ pub(super) enum Role {
 }
 
 pub(super) fn role(span: &Span) -> Role {
-    match first_text(span, &["record.role", "record.operation"]) {
+    match span.first_text(&["record.role", "record.operation"]) {
         Some("framework" | "request" | "job") => Role::Framework,
         Some("test") => Role::Test,
         Some("view") => Role::View,
@@ -57,7 +56,8 @@ pub(super) fn role(span: &Span) -> Role {
 
 /// Returns the file of a function, or that of the view of a request.
 pub(super) fn file(span: &Span) -> Option<&str> {
-    first_text(span, &["record.file", "code.file.path"]).filter(|_| span.kind != SpanKind::Client)
+    span.first_text(&["record.file", "code.file.path"])
+        .filter(|_| span.kind != SpanKind::Client)
 }
 
 /// Returns the time of all calls that a span stands for.
@@ -74,7 +74,7 @@ pub(super) fn calls(span: &Span) -> u32 {
 
 /// Returns the library that wrote to a connection in a protocol that the tracer does not know.
 pub(super) fn unknown_protocol(span: &Span) -> Option<&str> {
-    first_text(span, &["record.unknown_protocol"])
+    span.first_text(&["record.unknown_protocol"])
 }
 
 /// Returns the warnings about the whole recording that a span carries. So they survive an import into a node.
@@ -114,7 +114,7 @@ pub(super) fn payload(span: &Span) -> Option<Payload> {
 
 /// Returns the argument or the result that is not serializable.
 pub(super) fn not_serializable(span: &Span) -> Option<&str> {
-    first_text(span, &["record.not_data"])
+    span.first_text(&["record.not_data"])
 }
 
 /// Returns a number that the statements of one transaction share.

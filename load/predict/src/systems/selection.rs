@@ -4,7 +4,6 @@ use cleave_call::telemetry::fields;
 use cleave_protocol::api::predictions::PredictionRequest;
 use cleave_protocol::{InvalidInput, Span, invalid};
 
-use super::labels::first_text;
 use super::span_set::Record;
 
 /// Maximum number of conditions. Each span has a bit for each.
@@ -106,7 +105,9 @@ impl Selection {
 
 /// Returns true for a request of an orchestrator or a monitor.
 pub(super) fn is_probe(span: &Span, operation: &str) -> bool {
-    let agent = first_text(span, &["user_agent.original", "http.user_agent"]).unwrap_or_default();
+    let agent = span
+        .first_text(&["user_agent.original", "http.user_agent"])
+        .unwrap_or_default();
     // The routes of Django begin without a slash.
     let path = operation.split_once([' ', '/']).map_or("", |(_, path)| path);
     let segments = Vec::from_iter(
@@ -114,7 +115,7 @@ pub(super) fn is_probe(span: &Span, operation: &str) -> bool {
             .split('/')
             .map(|part| part.trim_start_matches('_')),
     );
-    let is_path = operation.contains('/') || first_text(span, &["http.route"]).is_some();
+    let is_path = operation.contains('/') || span.first_text(&["http.route"]).is_some();
     // Deeper in an API, most of these words are resources. So is the check of an object with an id.
     let has_id = segments.iter().any(|part| !part.starts_with(char::is_alphabetic));
     let is_check = |last: &str| last.starts_with("health") && last != "health" && !has_id;

@@ -14,7 +14,7 @@ use cleave_protocol::span::Value;
 use cleave_protocol::{InvalidInput, Span, SpanKind, TraceId};
 use cleave_spans::service_calls::{Name, Names, PartyKind, SpanFacts};
 
-use super::labels::{self, TableUse, first_text};
+use super::labels::{self, TableUse};
 use super::measured_costs::{MeasuredCosts, Payload};
 use super::modules::{self, By};
 use super::recorded::{self, Role};
@@ -203,7 +203,7 @@ impl SpanSet {
             self.name(&labels::operation(span))
         };
 
-        let scope = first_text(span, &[fields::SCOPE_NAME]);
+        let scope = span.first_text(&[fields::SCOPE_NAME]);
         let mut modules = modules::values(span, self.by.as_ref());
         let mut is_in_layer = false;
         if let Some((files, file)) = self.file_modules.as_ref().zip(recorded::file(span)) {
@@ -228,7 +228,8 @@ impl SpanSet {
             facts,
             label,
             modules: modules.map(|module| Some(self.name(&module?))),
-            namespace: first_text(span, &["resource.service.namespace"])
+            namespace: span
+                .first_text(&["resource.service.namespace"])
                 .map(|namespace| self.name(namespace)),
             server: facts
                 .target
@@ -251,7 +252,7 @@ impl SpanSet {
             is_library: scope.is_some_and(modules::is_library),
             is_probe: span.kind != SpanKind::Internal && is_probe(span, self.names.text(label)),
             has_injected_fault: span.text_attribute(fields::FAULT).is_some(),
-            is_proxy: first_text(span, &["component"]) == Some("proxy")
+            is_proxy: span.first_text(&["component"]) == Some("proxy")
                 || self
                     .request
                     .proxies

@@ -98,7 +98,7 @@ pub fn decode_frames(bytes: &[u8]) {
         assert_eq!(frame::decode_mux(&encoded), Ok(Some((head, encoded.len()))));
         assert_eq!(length, encoded.len(), "numbers are in their shortest form");
     }
-    if let Ok(window) = frame::decode_window(bytes) {
+    if let Ok(window) = frame::decode_number(bytes) {
         let mut encoded = BytesMut::new();
         frame::encode_window(0, window, &mut encoded);
         assert_eq!(&encoded[3..], bytes);

@@ -42,7 +42,7 @@ pub use control::{
 pub use join::{JOIN_BYTES_MAX, decode_join, encode_join};
 pub use mux::{
     MUX_CHUNK_BYTES_MAX, MUX_HEAD_BYTES_MAX, MUX_HELLO_BYTES_MAX, MUX_TOKEN_BYTES, MuxHead, MuxKind,
-    decode_mux, decode_mux_hello, decode_window, encode_mux, encode_mux_hello, encode_window,
+    decode_mux, decode_mux_hello, encode_mux, encode_mux_hello, encode_window,
 };
 pub use reply::{
     CONTINUE, REPLY_HEAD_BYTES_MAX, ReplyHead, Status, decode_error, decode_reply, encode_error, encode_reply,

@@ -256,6 +256,12 @@ impl Span {
         self.int_attribute(FAULT_NS).map_or(0, |ns| ns.max(0) as u64)
     }
 
+    /// Returns the text of the first of these attributes that the span has, and that is not empty.
+    pub fn first_text(&self, keys: &[&str]) -> Option<&str> {
+        let mut texts = keys.iter().filter_map(|key| self.text_attribute(key));
+        texts.find(|text| !text.is_empty()).map(AsRef::as_ref)
+    }
+
     /// Returns the text of an attribute.
     pub fn text_attribute(&self, key: &str) -> Option<&Arc<str>> {
         self.attributes.iter().find_map(|(name, value)| match value {

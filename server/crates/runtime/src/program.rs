@@ -21,7 +21,7 @@ use super::deployed::{Deployed, FunctionIndex};
 use super::host::{OutputPipe, Stdio};
 use super::instance_stats::TerminationReason;
 use super::invocation::Invocation;
-use super::serve::{Completed, add_logs, admit, begin_call, handler_unloaded, wait_for_cpu};
+use super::serve::{Completed, admit, begin_call, handler_unloaded, record_failure, wait_for_cpu};
 use super::shared;
 use super::span_details::SpanDetails;
 use super::store_state::CallContext;
@@ -179,13 +179,8 @@ impl Runtime {
                 })
             }
             Err(error) => {
-                let own = instance.take_call();
-                let end = own.termination_reason;
-                if let Some(span) = span {
-                    add_logs(span, own.logs);
-                }
-                deployed.load_score.record_failure();
-                checkout.end(end.unwrap_or_else(|| TerminationReason::from_error(&error)));
+                let end = record_failure(deployed, instance, &error, span);
+                checkout.end(end);
                 Err(error)
             }
         }

@@ -158,9 +158,8 @@ async fn run_warm(mut checkout: Checkout, index: FunctionIndex, args: Bytes) -> 
             })
         }
         Err(error) => {
-            let own = instance.take_call().termination_reason;
-            deployed.load_score.record_failure();
-            checkout.end(own.unwrap_or_else(|| TerminationReason::from_error(&error)));
+            let end = record_failure(deployed, instance, &error, None);
+            checkout.end(end);
             Err(error)
         }
     }
@@ -358,14 +357,7 @@ impl Runtime {
                 })
             }
             Err(error) => {
-                let own = instance.take_call();
-                let end = own
-                    .termination_reason
-                    .unwrap_or_else(|| TerminationReason::from_error(&error));
-                if let Some(span) = span {
-                    add_logs(span, own.logs);
-                }
-                deployed.load_score.record_failure();
+                let end = record_failure(deployed, instance, &error, span);
                 checkout.end(end);
                 Err(error)
             }
@@ -488,6 +480,24 @@ impl Completed {
                 .push((fields::HTTP_RESPONSE_STATUS_CODE.into(), status));
         }
     }
+}
+
+/// Counts a failed call, and gives its log lines to its span. Returns the reason for which its instance ends.
+pub(super) fn record_failure(
+    deployed: &Deployed,
+    instance: &mut Instance,
+    error: &CallError,
+    span: Option<&mut OpenSpan>,
+) -> TerminationReason {
+    let context = instance.take_call();
+    if let Some(span) = span {
+        add_logs(span, context.logs);
+    }
+    deployed.load_score.record_failure();
+
+    context
+        .termination_reason
+        .unwrap_or_else(|| TerminationReason::from_error(error))
 }
 
 pub(super) fn add_logs(span: &mut OpenSpan, logs: SpanLogs) {

@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use bytes::BytesMut;
-use cleave_call::dispatch::{BodyStream, Call, Dispatch, PartAddress, Reply, ReplyFuture, boxed_in_place};
-use cleave_protocol::frame::{self, CALL_HEAD_BYTES_MAX, CallHead};
+use cleave_call::dispatch::{BodyStream, Call, Dispatch, Reply, ReplyFuture, boxed_in_place};
+use cleave_protocol::frame::FrameError;
 use cleave_protocol::{CallError, ErrorCode, NetworkEmulation, TransportChoice};
 use futures_util::poll;
 use quinn::ConnectionError;
@@ -26,7 +26,7 @@ use tokio::time::timeout_at;
 
 use super::PeerTransport;
 use super::call_connection::{ConnectionLost, Receiver};
-use super::frame_io::{FrameIoError, INLINE_BYTES_MAX};
+use super::frame_io::{FrameIoError, INLINE_BYTES_MAX, encode_call_head};
 use super::open_call::{OpenCall, Upload};
 use super::peer::{DialTarget, Peer};
 use super::peer_connection::PeerConnection;
@@ -353,30 +353,18 @@ impl PeerClient {
         let function = peer_connection
             .function_id(handler, &call.function, call.type_hash)
             .await?;
-        let propagated = call.propagated.encode();
-        let part = call.part.as_ref().map(PartAddress::encode).unwrap_or_default();
-        let head = CallHead {
-            stages: call.trace.sampled,
-            caller: peer_connection.caller_id(&call.caller)?,
+        let caller = peer_connection.caller_id(&call.caller)?;
+        Ok(encode_call_head(
+            call,
+            caller,
             function,
-            remaining: call.remaining(),
-            hop: call.hop,
-            trace: call.trace,
-            len: call.args.len(),
-            has_body: call.body.is_some(),
-            propagated_len: propagated.len(),
-            part_len: part.len(),
-        };
-        let mut bytes = BytesMut::with_capacity(CALL_HEAD_BYTES_MAX + call.args.len().min(INLINE_BYTES_MAX));
-        frame::encode_call(&head, &mut bytes);
-        bytes.extend_from_slice(&propagated);
-        bytes.extend_from_slice(&part);
-        Ok(bytes)
+            call.args.len().min(INLINE_BYTES_MAX),
+        ))
     }
 
-    fn reject_malformed(&self, open_call: &OpenCall, error: &frame::FrameError) -> CallError {
+    fn reject_malformed(&self, open_call: &OpenCall, error: &FrameError) -> CallError {
         // A callee task that ended without a reply cuts the stream short. That affects only this call.
-        if *error != frame::FrameError::CutShort {
+        if *error != FrameError::CutShort {
             self.quic
                 .reject_malformed_stream(&open_call.connection, open_call.call_connection(), error);
         }

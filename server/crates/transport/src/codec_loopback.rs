@@ -13,11 +13,12 @@ use cleave_call::dispatch::{
     BodyStream, Call, Dispatch, Dispatcher, FileInstance, PartAddress, Reply, ReplyFuture, check_result,
 };
 use cleave_call::telemetry::Propagated;
-use cleave_protocol::frame::{self, CALL_HEAD_BYTES_MAX, CallHead, FrameError, Status, TABLE_ENTRIES_MAX};
+use cleave_protocol::frame::{self, FrameError, Status, TABLE_ENTRIES_MAX};
 use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, TypeHash};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 
+use super::frame_io::encode_call_head;
 use super::incoming_call::{CallTimestamps, encode_reply};
 
 /// A dispatcher that sends calls through the wire format.
@@ -87,24 +88,7 @@ impl CodecLoopback {
             type_hash: call.type_hash,
         };
         let (caller, function) = self.ids(&call.caller, &function)?;
-        let propagated = call.propagated.encode();
-        let part = call.part.as_ref().map(PartAddress::encode).unwrap_or_default();
-        let head = CallHead {
-            stages: call.trace.sampled,
-            caller,
-            function,
-            remaining: call.remaining(),
-            hop: call.hop,
-            trace: call.trace,
-            len: call.args.len(),
-            has_body: call.body.is_some(),
-            propagated_len: propagated.len(),
-            part_len: part.len(),
-        };
-        let mut bytes = BytesMut::with_capacity(CALL_HEAD_BYTES_MAX + call.args.len());
-        frame::encode_call(&head, &mut bytes);
-        bytes.extend_from_slice(&propagated);
-        bytes.extend_from_slice(&part);
+        let mut bytes = encode_call_head(call, caller, function, call.args.len());
         bytes.extend_from_slice(&call.args);
         Ok(bytes)
     }

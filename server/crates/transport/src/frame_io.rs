@@ -1,11 +1,12 @@
-//! Reads complete frames from a stream of any transport.
+//! Reads complete frames from a stream of any transport, and writes the head of a call.
 //!
 //! A frame that arrives in one chunk is never copied. Buffers grow with the bytes received, not with the announced
 //! length. A stream has exactly one call and one reply, each with its streamed body if it announces one. Any bytes
 //! after that are rejected.
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use cleave_protocol::frame::{Body, FrameError};
+use cleave_call::dispatch::{Call, PartAddress};
+use cleave_protocol::frame::{self, Body, CALL_HEAD_BYTES_MAX, CallHead, FrameError};
 
 use super::call_connection::{ConnectionLost, Receiver};
 
@@ -27,6 +28,30 @@ impl From<FrameError> for FrameIoError {
     fn from(error: FrameError) -> Self {
         Self::Malformed(error)
     }
+}
+
+/// Encodes everything of a call that precedes its arguments. The buffer has room for `more` bytes behind it.
+pub(super) fn encode_call_head(call: &Call, caller: u32, function: u32, more: usize) -> BytesMut {
+    let propagated = call.propagated.encode();
+    let part = call.part.as_ref().map(PartAddress::encode).unwrap_or_default();
+    let head = CallHead {
+        stages: call.trace.sampled,
+        caller,
+        function,
+        remaining: call.remaining(),
+        hop: call.hop,
+        trace: call.trace,
+        len: call.args.len(),
+        has_body: call.body.is_some(),
+        propagated_len: propagated.len(),
+        part_len: part.len(),
+    };
+
+    let mut bytes = BytesMut::with_capacity(CALL_HEAD_BYTES_MAX + more);
+    frame::encode_call(&head, &mut bytes);
+    bytes.extend_from_slice(&propagated);
+    bytes.extend_from_slice(&part);
+    bytes
 }
 
 /// Reads a head and returns it with the bytes that followed it. `first` are bytes that were read before.

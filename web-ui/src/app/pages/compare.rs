@@ -17,7 +17,7 @@ use crate::app::live::{FetchState, fetch_on_connect, store_result};
 use crate::app::optional::OptionalSignal;
 use crate::app::{api, shell};
 use crate::comparison::{
-    Order, describe_side, interval, main_contributor, ordered, sentence, signed, verdict, verdict_label,
+    Order, describe_side, interval, main_contributor, ordered, sentence, verdict, verdict_label,
 };
 use crate::format;
 use crate::route::Route;
@@ -225,12 +225,16 @@ fn row(path: &DiffPath, is_tree: bool) -> AnyView {
     let indent = if is_tree { path.depth.min(12) * 14 } else { 0 };
     let hue = class(&path.handler);
     let (label, kind) = verdict(path);
-    let by = path.length.map_or_else(String::new, |shift| signed(shift.by_ns));
+    let by = path
+        .length
+        .map_or_else(String::new, |shift| format::signed(shift.by_ns));
     // The interval can extend below the second value, but nowhere else.
     let between = path.length.map_or_else(String::new, |shift| {
         interval(&shift).replace(' ', "\u{a0}").replace("to\u{a0}", "to ")
     });
-    let own = path.own.map_or_else(String::new, |shift| signed(shift.by_ns));
+    let own = path
+        .own
+        .map_or_else(String::new, |shift| format::signed(shift.by_ns));
     let under = (!is_tree && !path.caller.is_empty())
         .then(|| view! { <span class="faint small">" from " {path.caller.clone()}</span> });
     let failed = failures(path);

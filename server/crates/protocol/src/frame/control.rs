@@ -148,7 +148,7 @@ pub fn encode_number(kind: ControlKind, number: u64, out: &mut BytesMut) {
     encode_frame(kind, &body, out);
 }
 
-/// Reads the number of a `sync` or `synced` frame.
+/// Reads the number of a `sync`, `synced` or `window` frame.
 pub fn decode_number(bytes: &[u8]) -> Result<u64, FrameError> {
     let mut cursor = Cursor::new(bytes);
     let number = cursor.leb(64)?;

@@ -114,14 +114,6 @@ fn read(bytes: &[u8]) -> Result<(MuxHead, usize), FrameError> {
     Ok((MuxHead { stream, kind, len }, cursor.position()))
 }
 
-/// Reads the body of a `window` frame.
-pub fn decode_window(bytes: &[u8]) -> Result<u64, FrameError> {
-    let mut cursor = Cursor::new(bytes);
-    let window = cursor.leb(64)?;
-    cursor.expect_end()?;
-    Ok(window)
-}
-
 /// Writes a hello.
 pub fn encode_mux_hello(version: u32, token: &[u8; MUX_TOKEN_BYTES], out: &mut BytesMut) {
     put_leb(out, u64::from(version));

@@ -216,7 +216,7 @@ fn golden_mux() {
     }
     let window = encode_to_vec(|out| encode_window(0, 300, out));
     assert_eq!(hex(&window), "000302ac02");
-    assert_eq!(decode_window(&window[3..]), Ok(300));
+    assert_eq!(decode_number(&window[3..]), Ok(300));
     let hello = encode_to_vec(|out| encode_mux_hello(2, &[7; MUX_TOKEN_BYTES], out));
     assert_eq!(hex(&hello), format!("02{}", "07".repeat(32)));
     assert_eq!(decode_mux_hello(&hello), Ok(Some((2, [7; MUX_TOKEN_BYTES], 33))));
@@ -660,7 +660,7 @@ proptest! {
         if let Ok(Some((BodyFrame::Data(len), head))) = decode_body_frame(&bytes) {
             prop_assert!(head <= bytes.len() && (1..=BODY_FRAME_BYTES_MAX).contains(&len));
         }
-        let _ = (decode_window(&bytes), decode_mux_hello(&bytes));
+        let _ = decode_mux_hello(&bytes);
         let _ = (decode_error(&bytes), decode_callers(&bytes), decode_hello(&bytes));
         let _ = (decode_control(&bytes), decode_envelope(&bytes), decode_number(&bytes));
         let _ = decode_join::<JoinRequest>(&bytes);

@@ -112,7 +112,8 @@ pub struct SpanFacts {
 
 /// Returns the service of a span as its sender named it.
 pub fn service_name(span: &Span) -> &str {
-    first_text(span, &[fields::SERVICE_NAME]).unwrap_or(span.handler.as_str())
+    span.first_text(&[fields::SERVICE_NAME])
+        .unwrap_or(span.handler.as_str())
 }
 
 impl SpanFacts {
@@ -174,13 +175,8 @@ impl SpanFacts {
     }
 }
 
-fn first_text<'s>(span: &'s Span, keys: &[&str]) -> Option<&'s str> {
-    let mut texts = keys.iter().filter_map(|key| span.text_attribute(key));
-    texts.find(|text| !text.is_empty()).map(AsRef::as_ref)
-}
-
 fn target(span: &Span, names: &mut Names) -> Option<Party> {
-    let text = |keys: &[&str]| first_text(span, keys);
+    let text = |keys: &[&str]| span.first_text(keys);
     let mut party = |kind, parts: [Option<&str>; 2]| {
         let name = match parts {
             [Some(system), Some(name)] => names.add(&format!("{system}/{name}")),
@@ -213,7 +209,8 @@ fn target(span: &Span, names: &mut Names) -> Option<Party> {
 
 /// Returns the host of the URL that a span calls, with its port, and without a user and a password.
 pub fn url_host(span: &Span) -> Option<&str> {
-    let authority = first_text(span, URLS)?
+    let authority = span
+        .first_text(URLS)?
         .split_once("://")?
         .1
         .split(['/', '?', '#'])
@@ -226,9 +223,9 @@ fn origin(span: &Span, names: &mut Names) -> (Option<Name>, bool) {
     if span.stages.is_some() {
         return (Some(names.add(span.node.as_str())), true);
     }
-    let instance = first_text(span, &["resource.service.instance.id"]);
+    let instance = span.first_text(&["resource.service.instance.id"]);
     let name = match (
-        first_text(span, HOSTS),
+        span.first_text(HOSTS),
         instance,
         span.int_attribute("resource.process.pid"),
     ) {

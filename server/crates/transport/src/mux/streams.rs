@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, Bytes, BytesMut};
-use cleave_protocol::frame::{FrameError, MuxHead, MuxKind, decode_window, encode_mux, encode_window};
+use cleave_protocol::frame::{FrameError, MuxHead, MuxKind, decode_number, encode_mux, encode_window};
 use rustc_hash::FxHashMap;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -263,7 +263,7 @@ impl Streams {
         }
         match kind {
             MuxKind::Window => {
-                let more = decode_window(&bytes.split_to(len))?;
+                let more = decode_number(&bytes.split_to(len))?;
                 self.add_send_credit(id, more)?;
             }
             MuxKind::Reset => {

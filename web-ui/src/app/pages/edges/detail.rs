@@ -147,7 +147,7 @@ fn transport_costs(edge: &EdgeCost) -> AnyView {
             let now = cost.transport.transport() == edge.transport;
             let request = match (edge.sufficient_sample(), now) {
                 (_, true) => "now".to_owned(),
-                (Some(_), false) => format!("≈ {}", edge_costs::signed(cost.request_ns)),
+                (Some(_), false) => format!("≈ {}", format::signed(cost.request_ns)),
                 (None, false) => "–".to_owned(),
             };
             let (overhead, basis) = match edge.sample.as_ref().filter(|_| now) {

@@ -43,7 +43,7 @@ fn suggested_effect(edge: &EdgeCost) -> Option<(String, String)> {
     let basis = edge_costs::prediction_basis(&predicted);
     Some(match edge.sufficient_sample() {
         Some(_) => {
-            let text = format!("≈ {}", edge_costs::signed(predicted.request_ns));
+            let text = format!("≈ {}", format::signed(predicted.request_ns));
             let title = format!("{transport}: {text} per request, {basis}");
             (text, title)
         }

@@ -22,7 +22,6 @@ use crate::app::components::{badges, prose};
 use crate::app::live::{FetchState, live};
 use crate::app::optional::OptionalSignal;
 use crate::app::{api, shell};
-use crate::comparison::signed;
 use crate::steps::{CallStep, FaultDelays, sentence, steps_with_faults, total};
 use crate::waterfall::short_name;
 use crate::{format, headlines};
@@ -283,7 +282,10 @@ fn facts(title: &'static str, own: &SpanRow) -> AnyView {
         fact("self time", format::duration(own.self_ns)),
         fact("node", span.node.to_string()),
     ];
-    rows.extend(own.moved_ns.map(|ns| fact("moved for clock skew", signed(ns))));
+    rows.extend(
+        own.moved_ns
+            .map(|ns| fact("moved for clock skew", format::signed(ns))),
+    );
     rows.extend(
         span.transport
             .map(|way| fact("transport", way.as_str().to_owned())),
