@@ -309,6 +309,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn machine_with_another_wire_version_is_told_which_build_to_install() {
+        let harness = Harness::new().await;
+        let token = Some(harness.token(Role::Machine).await);
+
+        for version in [VERSION - 1, VERSION + 1] {
+            let mut other = attempt("b", token.clone(), "key");
+            other.request.wire = (version, version);
+
+            let reason = harness.join(other).await;
+
+            let end = format!("speaks version {version}; install the home node's build of Cleave on `b`");
+            assert!(reason.ends_with(&end), "{reason}");
+        }
+    }
+
+    #[tokio::test]
     async fn machine_joins_with_a_token_and_returns_with_its_certificate() {
         let harness = Harness::new().await;
         let token = Some(harness.token(Role::Machine).await);
