@@ -21,7 +21,7 @@ fn spans_of(home: &Home, path: &str, count: usize) -> Vec<Span> {
 }
 
 #[test]
-fn token_of_a_request_is_in_no_name_and_no_report() {
+fn token_of_a_request_is_in_no_span_and_no_report() {
     let home = Home::shop().start();
     let path = format!("/reset/{TOKEN}");
 
@@ -31,6 +31,7 @@ fn token_of_a_request_is_in_no_name_and_no_report() {
         .filter(|span| span.text_attribute("url.path").is_some());
     let names: Vec<&str> = requests.map(|span| &*span.name).collect();
     assert_eq!(names, ["GET /reset/{token}"; 2]);
+    assert!(!format!("{spans:?}").contains(TOKEN), "{spans:?}");
     let listed = cleave(&["trace", "ls", "--json", "--server", &home.url()]).ok();
     assert!(!listed.stdout.contains(TOKEN), "{listed:?}");
 

@@ -7,6 +7,7 @@ use cleave_call::telemetry::{OpenSpan, fields, http_method};
 use cleave_protocol::builtin::messaging::INCOMING_HANDLER;
 use cleave_protocol::builtin::program::{ProgramInput, is_run};
 use cleave_protocol::span::Value;
+use cleave_protocol::url::without_tokens;
 use cleave_protocol::value::ValueError;
 use cleave_protocol::{CallError, ErrorCode, http_call};
 
@@ -75,12 +76,16 @@ impl Invocation {
 /// Sets the span's name and attributes from the request, because users search for these.
 fn name_request_span(span: &mut OpenSpan, request: &http_call::Request) {
     let text = |text: &str| Value::Text(text.into());
+    // A secret can span several segments, and would not be found with a placeholder in it.
+    let path = span.secrets().redact(request.route());
+    let path = without_tokens(&path);
+
     let record = span.span_mut();
-    record.name = request.name().into();
+    record.name = format!("{} {path}", request.method).into();
     http_method::add(&mut record.attributes, &request.method);
     record.attributes.extend([
         (fields::URL_SCHEME.into(), text(&request.scheme)),
-        (fields::URL_PATH.into(), text(request.route())),
+        (fields::URL_PATH.into(), text(&path)),
     ]);
 }
 

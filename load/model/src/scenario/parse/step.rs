@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cleave_common::toml_document::values::text;
 use cleave_common::toml_document::{Item, Section};
+use cleave_protocol::url::without_tokens;
 use cleave_protocol::{InvalidInput, invalid};
 use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use http::{HeaderName, Method};
@@ -70,8 +71,8 @@ impl Reader<'_> {
             if !path.starts_with(['/', '{']) || path.starts_with("{{") {
                 item.report("must start with `/`; --target names the host");
             }
-            // A query may have a secret.
-            let shown = path.split('?').next().unwrap_or_default();
+            // Reports quote the label, and a query may have a secret.
+            let shown = without_tokens(path.split('?').next().unwrap_or_default());
             step.label = format!("{} ({} {shown})", step.label, step.method);
             self.append(&mut step.path, &path, Place::Path, &item);
         }

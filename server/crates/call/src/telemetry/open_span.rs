@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Instant;
 
+use cleave_common::secrets::Secrets;
 use cleave_protocol::span::{FAULT_NS, Stages, UNSAMPLED, Value};
 use cleave_protocol::{HandlerName, Span, SpanKind, SpanStatus, TraceContext};
 
@@ -111,6 +112,11 @@ impl OpenSpan {
         self.span
             .as_mut()
             .expect("the span is taken only when it is dropped")
+    }
+
+    /// Returns the secrets that its recorder removes.
+    pub fn secrets(&self) -> &Secrets {
+        self.recorder.secrets()
     }
 
     /// Returns the trace context for operations within the span.

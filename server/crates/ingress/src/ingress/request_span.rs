@@ -105,6 +105,7 @@ impl<'r> RequestSpan<'r> {
         let path = recorder
             .secrets()
             .redact_and_cut(self.request.uri().path(), PATH_BYTES_MAX);
+        let path = without_tokens(&path);
         let name = span_name(method, &path);
 
         let ingress = HandlerName::ingress();
@@ -170,10 +171,9 @@ impl<'r> RequestSpan<'r> {
     }
 }
 
-/// Returns the name of a request, which lists of traces show to everybody: `GET /reset/{token}`.
+/// Returns the name of a request, such as `GET /cart`.
 fn span_name(method: &str, path: &str) -> Arc<str> {
-    let path = without_tokens(path);
-    let path = decode_letters(&path);
+    let path = decode_letters(path);
     format!("{method} {}", &path[..path.floor_char_boundary(NAME_BYTES_MAX)]).into()
 }
 

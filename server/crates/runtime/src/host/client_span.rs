@@ -1,13 +1,15 @@
 //! `ClientSpan`: the span of an outgoing HTTP request, and the headers that continue its trace.
 //!
 //! The span ends with the head of the response, because a guest may not read the body. Its name has only the host, and its
-//! URL no query, because path and query can contain secrets.
+//! URL neither tokens nor a query, because path and query can contain secrets.
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use cleave_call::telemetry::{OpenSpan, Propagated, Recorder, fields, http_method, http_status};
+use cleave_common::secrets::Secrets;
 use cleave_protocol::span::{Attribute, Value};
+use cleave_protocol::url::without_tokens;
 use cleave_protocol::{ErrorCode, HandlerName, SpanKind, SpanStatus, TraceContext};
 use http::{Request, StatusCode, Uri};
 use wasmtime_wasi_http::Error;
@@ -34,7 +36,9 @@ impl ClientSpan {
         let mut span = OpenSpan::begin_always(recorder, call, SpanKind::Client, handler, &name.into());
         let record = span.span_mut();
         http_method::add(&mut record.attributes, request.method().as_str());
-        record.attributes.extend(attributes(request));
+        record
+            .attributes
+            .extend(attributes(request.uri(), recorder.secrets()));
         // Stays if the guest drops the request before the response arrives.
         record.status = SpanStatus::Failed {
             code: ErrorCode::Cancelled,
@@ -95,11 +99,21 @@ fn host_and_port(uri: &Uri) -> &str {
     authority.rsplit_once('@').map_or(authority, |(_, host)| host)
 }
 
-fn attributes<B>(request: &Request<B>) -> [Attribute; 4] {
-    let uri = request.uri();
+/// Returns what may be stored of a URL: `https://example.com/hooks/{token}`.
+fn stored_url(scheme: &str, uri: &Uri, secrets: &Secrets) -> String {
+    // A secret URL would not be found with a placeholder in it.
+    let url = format!("{scheme}://{}{}", host_and_port(uri), uri.path());
+    let url = secrets.redact(&url);
+
+    let path_at = url.match_indices('/').nth(2).map_or(url.len(), |(at, _)| at);
+    let (origin, path) = url.split_at(path_at);
+    format!("{origin}{}", without_tokens(path))
+}
+
+fn attributes(uri: &Uri, secrets: &Secrets) -> [Attribute; 4] {
     let text = |text: &str| Value::Text(text.into());
     let scheme = if is_https(uri) { "https" } else { "http" };
-    let url = format!("{scheme}://{}{}", host_and_port(uri), uri.path());
+    let url = stored_url(scheme, uri, secrets);
     [
         (fields::URL_SCHEME.into(), text(scheme)),
         (fields::URL_FULL.into(), text(&url)),
@@ -119,5 +133,25 @@ fn error_code(error: &Error) -> ErrorCode {
         Error::HttpRequestBodySize(_) | Error::HttpRequestUriInvalid => ErrorCode::Invalid,
         Error::DestinationIpProhibited => ErrorCode::Rejected,
         _ => ErrorCode::Unreachable,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_url_has_no_token_and_no_part_of_a_secret() {
+        let secrets = Secrets::new(["https://chat.example/sesame/5f2b9c0e7a41d386"]);
+        for (url, expected) in [
+            (
+                "https://x7k2q9w4z8r1.example/hooks/Hn4vTq8Lw2Xc7Rb5?code=1",
+                "https://x7k2q9w4z8r1.example/hooks/{token}",
+            ),
+            ("https://chat.example/sesame/5f2b9c0e7a41d386", "[secret]"),
+        ] {
+            let stored = stored_url("https", &url.parse().unwrap(), &secrets);
+            assert_eq!(stored, expected);
+        }
     }
 }
