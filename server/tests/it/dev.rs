@@ -3,6 +3,7 @@
 //! The builds only copy prebuilt components, so these tests need no tools of other languages.
 
 mod databases;
+mod exceptions;
 mod ignored_files;
 mod install;
 mod queues;

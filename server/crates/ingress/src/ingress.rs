@@ -30,7 +30,6 @@ use cleave_call::dispatch::{Call, Dispatch, Reply, boxed_in_place};
 use cleave_call::telemetry::http_status;
 use cleave_call::telemetry::propagation::TRACESTATE;
 use cleave_common::shutdown::Tasks;
-use cleave_os::{UserLookup, system};
 use cleave_protocol::api::START_ID_HEADER;
 use cleave_protocol::http_call::{self, FORWARDED_PREFIX, HEADERS_MAX, KEPT_PREFIX};
 use cleave_protocol::{CallError, ErrorCode, HandlerName, SpanStatus, TraceContext, TraceId};
@@ -366,10 +365,7 @@ fn error_response(
     trace: TraceContext,
 ) -> Response<ResponseBody> {
     let failure = failure.clone().with_trace_id(trace.trace_id);
-    // A developer must see exceptions, also on a system that does not name the user of a connection at once.
-    let is_developer =
-        context.shows_stacks && system().user_lookup() != UserLookup::Direct && is_local(request);
-    let is_owner = is_owner(request) || is_developer;
+    let is_owner = is_owner(request);
     let failure = if is_owner { failure } else { failure.without_exception() };
     let response = if error_page::wants_page(request.headers()) {
         let stack = stack.filter(|_| context.shows_stacks && is_owner);

@@ -78,7 +78,7 @@ pub struct Context {
     pub origins: Origins,
     /// True if `cleave.toml` lists any interface as public.
     pub has_public_interfaces: bool,
-    /// True if all clients get the exception of a crashed handler, and error pages for this machine its stack.
+    /// True if the owner gets the exception of a crashed handler from public functions too, and its stack on error pages.
     pub shows_stacks: bool,
     pub call_tokens: Arc<CallTokens>,
     pub served_pages: Arc<dyn ServedPages>,
@@ -100,9 +100,11 @@ impl Context {
     }
 
     /// Returns what a client of a public function or a WebSocket may know about an error.
-    fn client_error(&self, error: &CallError) -> CallError {
+    fn client_error(&self, error: &CallError, is_owner: bool) -> CallError {
         match error.code {
-            ErrorCode::Trapped if !self.shows_stacks => CallError::new(error.code, HIDDEN_EXCEPTION),
+            ErrorCode::Trapped if !(self.shows_stacks && is_owner) => {
+                CallError::new(error.code, HIDDEN_EXCEPTION)
+            }
             // The function exists, but its handler does not run at the moment.
             ErrorCode::NotFound => CallError::new(ErrorCode::Unreachable, &error.message),
             _ => error.clone(),

@@ -13,12 +13,12 @@ use http::{HeaderMap, HeaderValue, Request, Response};
 use hyper::upgrade::OnUpgrade;
 use tokio_tungstenite::tungstenite::handshake::server::create_response;
 
-use super::RequestOutcome;
 use super::functions::Exchange;
 use super::guard::{self, Refused};
 use super::request::{IDENTITY, TRACEPARENT, forwarded_headers, request_authority};
 use super::response::ResponseBody;
 use super::routes::{Target, outer_prefix};
+use super::{RequestOutcome, is_owner};
 use crate::Context;
 use crate::error::{Failure, UPGRADE_REQUIRED};
 use crate::websocket::events::{self, OpenRequest};
@@ -119,7 +119,18 @@ impl Upgrade {
         } else if let Err(Refused(failure, error)) = check_guarded_names(context) {
             return RequestOutcome::Failed(failure, error);
         }
-        match session::open(context, tasks, self.handler, open, self.connection, trace).await {
+        let is_owner = is_owner(request);
+        match session::open(
+            context,
+            tasks,
+            self.handler,
+            open,
+            self.connection,
+            trace,
+            is_owner,
+        )
+        .await
+        {
             Ok(protocol) => {
                 if let Some(Ok(protocol)) = protocol.map(HeaderValue::try_from) {
                     response.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, protocol);

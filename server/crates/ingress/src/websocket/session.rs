@@ -43,6 +43,8 @@ struct Session {
     outbox: Arc<Outbox>,
     limits: WebsocketLimits,
     tasks: Tasks,
+    /// True if the client is a program of the node's owner.
+    is_owner: bool,
 }
 
 /// Asks a handler to accept a connection. If it does, a task serves the connection after the upgrade.
@@ -53,6 +55,7 @@ pub(crate) async fn open(
     request: OpenRequest,
     upgrade: OnUpgrade,
     trace: TraceContext,
+    is_owner: bool,
 ) -> Opened {
     let websockets = &context.websockets;
     let slot = websockets.reserve().map_err(failed)?;
@@ -69,6 +72,7 @@ pub(crate) async fn open(
         outbox,
         limits: websockets.limits,
         tasks: tasks.clone(),
+        is_owner,
     };
     let (respond, opened) = oneshot::channel();
     tasks.spawn("websocket", async move {
@@ -98,7 +102,7 @@ impl Session {
         let context = &self.events.context;
         let decision = decision.map_err(|error| {
             (
-                Failure::from_request_error(&context.client_error(&error)),
+                Failure::from_request_error(&context.client_error(&error, self.is_owner)),
                 Some(error),
             )
         });
@@ -188,7 +192,7 @@ impl Session {
                     if let Err(error) = self.events.message(message).await {
                         self.outbox.close(
                             CloseCode::Error,
-                            &self.events.context.client_error(&error).message,
+                            &self.events.context.client_error(&error, self.is_owner).message,
                         );
                     }
                     // Replies leave first, because nothing can be sent once the client's close is read.

@@ -15,6 +15,7 @@ use crate::error::Failure;
 use crate::headers::has_media_type;
 use crate::ingress::failed_status;
 use crate::ingress::guard::Refused;
+use crate::ingress::is_owner;
 use crate::ingress::request::ClientBody;
 use crate::ingress::response::ResponseBody;
 
@@ -115,8 +116,10 @@ async fn answer(exchange: &Exchange<'_>, body: ClientBody) -> Result<Response<Re
     let reply = exchange
         .call(None, &function.path, function.hash, args, deadline)
         .await;
-    let reply =
-        reply.map_err(|error| Failed::new(status::from_call_error(&context.client_error(&error)), error))?;
+    let reply = reply.map_err(|error| {
+        let shown = context.client_error(&error, is_owner(request));
+        Failed::new(status::from_call_error(&shown), error)
+    })?;
     if reply.is_err {
         let error = function
             .errors

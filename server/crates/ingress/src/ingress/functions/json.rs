@@ -22,6 +22,7 @@ use serde_json::value::RawValue;
 use super::{Answer, Exchange, REQUEST_BYTES_MAX, convert, fill, openapi};
 use crate::error::{Failure, PROBLEM_JSON, WRONG_METHOD};
 use crate::ingress::guard::Refused;
+use crate::ingress::is_owner;
 use crate::ingress::request::ClientBody;
 use crate::ingress::response::ResponseBody;
 use crate::ingress::routes::outer_prefix;
@@ -145,7 +146,7 @@ async fn call(
         .await
         .map_err(|error| {
             Refused(
-                Failure::from_request_error(&context.client_error(&error)),
+                Failure::from_request_error(&context.client_error(&error, is_owner(request))),
                 Some(error),
             )
         })?;
