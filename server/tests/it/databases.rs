@@ -139,6 +139,25 @@ fn sqlite_transactions_end_with_their_call() {
 
 #[test]
 #[ignore = "needs components"]
+fn string_in_double_quotes_works_and_is_in_no_span() {
+    let folder = migrations();
+    let home = start(folder.path(), "");
+    let lines = [
+        "sqlite orders",
+        r#"INSERT INTO items SELECT 1, "hunter2""#,
+        r#"SELECT "name", "hunter3" FROM items WHERE "hunter2" = name"#,
+    ];
+    let response = send(&home, "front", &lines);
+    assert!(response.text().contains("hunter3"), "{}", response.text());
+
+    let spans = statements(&home, &response, 2);
+    assert!(!format!("{spans:?}").contains("hunter"), "{spans:?}");
+    let text = spans[1].text_attribute("db.query.text").unwrap();
+    assert_eq!(&**text, r#"SELECT "name", ? FROM items WHERE ? = name"#);
+}
+
+#[test]
+#[ignore = "needs components"]
 fn statements_have_spans_without_values_and_are_counted() {
     let folder = migrations();
     let home = start(folder.path(), "");

@@ -5,7 +5,7 @@ use cleave_protocol::builtin::settings::DatabaseSettings;
 
 use crate::postgres::PostgresConnection;
 use crate::sqlite::SqliteConnection;
-use crate::{Error, Rows, Statement, System, Value};
+use crate::{Error, Rows, SchemaNames, Statement, System, Value};
 
 /// Opens the connections to one database.
 pub(crate) enum Connector {
@@ -53,9 +53,13 @@ impl Connector {
         }
     }
 
-    pub(crate) async fn connect(&self, settings: &DatabaseSettings) -> Result<Connection, Error> {
+    pub(crate) async fn connect(
+        &self,
+        settings: &DatabaseSettings,
+        names: &SchemaNames,
+    ) -> Result<Connection, Error> {
         Ok(match self {
-            Self::Sqlite => Connection::Sqlite(SqliteConnection::open(settings).await?),
+            Self::Sqlite => Connection::Sqlite(SqliteConnection::open(settings, names.clone()).await?),
             Self::Postgres(server) => Connection::Postgres(PostgresConnection::open(server, settings).await?),
         })
     }

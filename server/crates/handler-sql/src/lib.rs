@@ -30,6 +30,7 @@ pub use misconfiguration::Misconfiguration;
 pub use pool::{Database, Pools, Probe};
 pub use session::Session;
 pub use sqlite::math::register_math_functions;
+pub use sqlite::names::SchemaNames;
 pub use store_id::{Contents, Identity, Inspector};
 pub use value::{Bound, Column, DataType, Date, Rows, Time, Value};
 

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use crate::connection::{Connection, Connector};
-use crate::{Error, Statement, System, sqlite};
+use crate::{Error, SchemaNames, Statement, System, sqlite};
 
 /// Time for which a statement waits for a connection of its handler, or for the lock of a SQLite file.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -37,6 +37,7 @@ impl Pools {
             let pool = Arc::new(Pool {
                 settings: settings.clone(),
                 connector: Connector::new(settings),
+                names: SchemaNames::default(),
                 idle: Mutex::default(),
                 resets: Tasks::new(),
             });
@@ -63,7 +64,7 @@ impl Probe {
     pub async fn run(&self, settings: &DatabaseSettings) -> Result<(), Error> {
         let begun = tokio::time::Instant::now();
         let ask = async {
-            let mut connection = self.0.connect(settings).await?;
+            let mut connection = self.0.connect(settings, &SchemaNames::default()).await?;
             if self.0.system() == System::Sqlite {
                 // Opening a file reads nothing.
                 let statement = Statement::new(sqlite::store::READ_SCHEMA, System::Sqlite);
@@ -86,6 +87,7 @@ impl Probe {
 struct Pool {
     settings: DatabaseSettings,
     connector: Connector,
+    names: SchemaNames,
     /// Connections with the time of their return, the oldest first.
     idle: Mutex<Vec<(Connection, Instant)>>,
     resets: Tasks,
@@ -112,7 +114,7 @@ impl Pool {
             Some((connection, _)) => return Ok(connection),
             None => {}
         }
-        Box::pin(self.connector.connect(&self.settings)).await
+        Box::pin(self.connector.connect(&self.settings, &self.names)).await
     }
 
     /// Closes the idle connections after one was lost, because they have probably been lost too.
@@ -143,6 +145,11 @@ impl Database {
 
     pub fn system(&self) -> System {
         self.pool.connector.system()
+    }
+
+    /// Returns the columns that statements have used. Only those of SQLite are known.
+    pub fn names(&self) -> &SchemaNames {
+        &self.pool.names
     }
 
     /// Returns the host and the port of a server. Of several, it is the first.

@@ -5,6 +5,7 @@
 
 mod guard;
 pub(crate) mod math;
+pub(crate) mod names;
 pub(crate) mod store;
 
 use std::fs;
@@ -24,6 +25,7 @@ use crate::pool::WAIT_MAX;
 use crate::value::ResultLimit;
 use crate::{Column, DataType, Error, Refusal, Rows, Statement, Value};
 use guard::Guard;
+use names::SchemaNames;
 
 /// Number of statements that a connection keeps prepared.
 const PREPARED_MAX: usize = 100;
@@ -45,11 +47,11 @@ struct OpenFile {
 }
 
 impl SqliteConnection {
-    pub(crate) async fn open(settings: &DatabaseSettings) -> Result<Self, Error> {
+    pub(crate) async fn open(settings: &DatabaseSettings, names: SchemaNames) -> Result<Self, Error> {
         let guard = Guard::default();
         let own = settings.clone();
         let is_dropped = guard.flag();
-        let file = spawn_blocking(move || OpenFile::open(own, is_dropped)).await;
+        let file = spawn_blocking(move || OpenFile::open(own, is_dropped, names)).await;
         Ok(Self {
             file: Some(Box::new(file.map_err(|_| stopped())??)),
             _guard: guard,
@@ -94,12 +96,12 @@ impl Drop for SqliteConnection {
 }
 
 impl OpenFile {
-    fn open(settings: DatabaseSettings, is_dropped: guard::Flag) -> Result<Self, Error> {
+    fn open(settings: DatabaseSettings, is_dropped: guard::Flag, names: SchemaNames) -> Result<Self, Error> {
         let open = || {
             let mut driver = cleave_sqlite::drivers::open(settings.address.as_ref())?;
             driver.set_prepared_statement_cache_capacity(PREPARED_MAX);
             driver.execute_batch(&store::handler_settings(&settings))?;
-            guard::install(&mut driver, &is_dropped, settings.result_bytes_max)?;
+            guard::install(&mut driver, &is_dropped, settings.result_bytes_max, names)?;
             Ok(driver)
         };
         Ok(Self {

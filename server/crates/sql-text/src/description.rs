@@ -1,5 +1,7 @@
 //! `Description`: a statement without its values, with its operation and its tables. Pure.
 
+use std::collections::HashSet;
+
 use super::DATA_WORDS;
 use super::lexer::{Kind, Lexer, Token};
 use super::tables::Tables;
@@ -19,6 +21,8 @@ const OPERATORS: [&str; 11] = [
 /// Further words after which there are values, and those after which there are names.
 const BEFORE_VALUES: [&str; 4] = ["VALUES", "THEN", "ELSE", "|"];
 const BEFORE_NAMES: [&str; 8] = ["SELECT", "AS", "FROM", "JOIN", "BY", "RETURNING", "CONFLICT", ";"];
+/// What ends the table and the columns of an `INSERT`.
+const AFTER_TARGET: [&str; 5] = [")", "VALUES", "SELECT", "WITH", ";"];
 
 /// What a span says about a statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,11 +38,15 @@ pub struct Description {
 }
 
 impl Description {
-    pub(super) fn new(text: &str, system: System) -> Self {
+    pub(super) fn new(text: &str, system: System, is_name: &dyn Fn(&str) -> bool) -> Self {
         let tokens: Vec<Token<'_>> = Lexer::new(text, system).collect();
         let Tables { read, written } = Tables::find(&tokens, system);
+        let mut own_names = certain_names(&tokens);
+        own_names.extend(read.iter().chain(&written).cloned());
+        let is_name = |word: &str| own_names.contains(word) || is_name(word);
+
         Self {
-            text: without_values(&tokens, system),
+            text: without_values(&tokens, system, &is_name),
             operation: operation(&tokens).unwrap_or_default().to_ascii_uppercase(),
             read,
             written,
@@ -73,7 +81,28 @@ fn operation<'t>(tokens: &[Token<'t>]) -> Option<&'t str> {
     (word.kind == Kind::Word && word.text.len() <= OPERATION_BYTES_MAX).then_some(word.text)
 }
 
-fn without_values(tokens: &[Token<'_>], system: System) -> String {
+/// Returns a word in double quotes without these, and in lower case.
+fn double_quoted(token: &Token<'_>) -> Option<String> {
+    let name = token.name().filter(|_| token.text.starts_with('"'));
+    name.map(str::to_ascii_lowercase)
+}
+
+/// Returns the words in double quotes that stand where SQLite takes none for a value.
+fn certain_names(tokens: &[Token<'_>]) -> HashSet<String> {
+    let mut names = HashSet::new();
+    let mut is_in_target = false;
+    for (at, token) in tokens.iter().enumerate() {
+        is_in_target = token.is("INTO") || (is_in_target && !token.is_any(&AFTER_TARGET));
+        let follows_mark = at > 0 && tokens[at - 1].is_any(&[".", "AS", "WITH"]);
+        let is_qualifier = tokens.get(at + 1).is_some_and(|next| next.is("."));
+        if is_in_target || follows_mark || is_qualifier {
+            names.extend(double_quoted(token));
+        }
+    }
+    names
+}
+
+fn without_values(tokens: &[Token<'_>], system: System, is_name: &dyn Fn(&str) -> bool) -> String {
     let mut text = String::new();
     let mut end = 0;
     let mut expects_value = false;
@@ -82,8 +111,9 @@ fn without_values(tokens: &[Token<'_>], system: System) -> String {
             let next = tokens.get(at + 1);
             text.ends_with('.') || next.is_some_and(|next| next.is(".") || next.is_any(&OPERATORS))
         };
+        let may_be_text = |word: String| (expects_value && !is_column()) || !is_name(&word);
         let is_value = token.kind == Kind::Literal
-            || system == System::Sqlite && expects_value && token.text.starts_with('"') && !is_column();
+            || (system == System::Sqlite && double_quoted(token).is_some_and(may_be_text));
         expects_value |= token.is_any(&OPERATORS) || token.is_any(&BEFORE_VALUES);
         expects_value &= !token.is_any(&BEFORE_NAMES);
         let shown = if is_value { "?" } else { token.text };

@@ -171,10 +171,16 @@ impl Statement {
         self.text.len() as u64
     }
 
-    /// Returns what may be stored about the statement.
+    /// Describes a statement of an unknown database. Only its place tells whether a word in double quotes is a value.
     pub fn describe(&self) -> Description {
+        self.describe_with(&|_| true)
+    }
+
+    /// Returns what may be stored about the statement. Where SQLite can take a word in double quotes for a value, it stays
+    /// only if the database has such a name. `is_name` gets the word in lower case.
+    pub fn describe_with(&self, is_name: &dyn Fn(&str) -> bool) -> Description {
         let end = self.text.floor_char_boundary(STATEMENT_BYTES_MAX);
-        Description::new(&self.text[..end], self.system)
+        Description::new(&self.text[..end], self.system, is_name)
     }
 }
 

@@ -42,6 +42,19 @@ fn text_has_no_values() {
     }
 }
 
+#[test]
+fn word_in_double_quotes_stays_only_if_it_is_a_name() {
+    for statement in [
+        r#"SELECT "A", "x", instr("x", "a") AS "n" FROM "t" WHERE "x" = b ORDER BY "n""#,
+        r#"INSERT INTO "t" ("b", "c") SELECT "x", "u"."d" FROM "users" "u""#,
+        r#"SELECT CASE "a" WHEN "x" THEN b END FROM t WHERE "x" LIKE b"#,
+        r#"ALTER TABLE "t" ADD b DEFAULT "x""#,
+    ] {
+        let description = Statement::new(statement, Sqlite).describe_with(&|word| word == "a");
+        assert_eq!(description.text, statement.replace(r#""x""#, "?"));
+    }
+}
+
 /// Statements with their summaries, and the numbers of tables that they change.
 const TABLES: &[(&str, &str, usize)] = &[
     (

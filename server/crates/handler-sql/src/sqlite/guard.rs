@@ -11,6 +11,7 @@ use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::limits::Limit;
 use rusqlite::{Connection, ffi};
 
+use super::names::SchemaNames;
 use crate::pool::WAIT_MAX;
 use crate::store_id::ID_TABLE;
 
@@ -88,6 +89,7 @@ pub(super) fn install(
     driver: &mut Connection,
     is_dropped: &Flag,
     value_bytes_max: u64,
+    names: SchemaNames,
 ) -> rusqlite::Result<()> {
     let must_stop = || {
         let is_dropped = Arc::clone(is_dropped);
@@ -97,7 +99,10 @@ pub(super) fn install(
     // A short statement that has waited for its turn would not reach the progress handler.
     driver.commit_hook(must_stop())?;
     driver.busy_handler(Some(wait_for_lock))?;
-    driver.authorizer(Some(authorize))?;
+    driver.authorizer(Some(move |context: AuthContext<'_>| {
+        names.note(&context.action);
+        authorize(context)
+    }))?;
     driver.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
     driver.set_limit(
         Limit::SQLITE_LIMIT_LENGTH,

@@ -203,9 +203,11 @@ fn execute(
     let granted = Arc::clone(&guest.table.get(connection)?.granted);
     let statement = Statement::new(text, granted.database.system());
     let mut call = ExternalCaller::current(guest).begin(&granted.callee, &Arc::default());
-    if let Some(span) = call.span_mut() {
+    let described = call.span_mut().map(|span| {
+        let known_names = granted.database.names().count();
         describe(span, &granted.database, &statement, &guest.settings);
-    }
+        (known_names, Arc::clone(&guest.settings))
+    });
     call.bytes_sent = statement.size() + parameters.iter().map(Value::size).sum::<u64>();
     // An instance that serves one call is dropped at its deadline, and the statement with it.
     let deadline = guest
@@ -247,7 +249,10 @@ fn execute(
             .flatten()
             .map(Value::size)
             .sum();
-        if let Some(span) = call.span_mut() {
+        if let Some((span, (known_names, settings))) = call.span_mut().zip(described) {
+            if granted.database.names().count() > known_names {
+                renew_text(span, &granted.database, &statement, &settings);
+            }
             describe_outcome(span, &outcome);
         }
         call.end(status);
@@ -276,7 +281,7 @@ fn status(outcome: &Result<Rows, Error>) -> SpanStatus {
 }
 
 fn describe(span: &mut Span, database: &Database, statement: &Statement, settings: &Settings) {
-    let description = statement.describe();
+    let description = statement.describe_with(&|word| database.names().contains(word));
     span.name = settings.redact(&description.summary()).into();
     let tables: Vec<&String> = description.written.iter().chain(&description.read).collect();
     let (host, port) = database.server().unzip();
@@ -301,6 +306,15 @@ fn describe(span: &mut Span, database: &Database, statement: &Statement, setting
     let texts = texts.map(|(key, text)| (key.into(), AttributeValue::Text(settings.redact(text).into())));
     let port = port.map(|port| (fields::SERVER_PORT.into(), AttributeValue::Int(port.into())));
     span.attributes.extend(texts.chain(port));
+}
+
+/// Puts the columns into the text that SQLite has named only when it prepared the statement.
+fn renew_text(span: &mut Span, database: &Database, statement: &Statement, settings: &Settings) {
+    let description = statement.describe_with(&|word| database.names().contains(word));
+    let mut attributes = span.attributes.iter_mut();
+    if let Some((_, text)) = attributes.find(|(key, _)| **key == *external::DB_QUERY_TEXT) {
+        *text = AttributeValue::Text(settings.redact(&description.text).into());
+    }
 }
 
 fn describe_outcome(span: &mut Span, outcome: &Result<Rows, Error>) {
