@@ -243,6 +243,25 @@ fn proxy_of_the_owner_needs_a_token_that_no_restore_revives() {
 }
 
 #[test]
+fn restore_into_an_empty_directory_revives_no_token() {
+    let mut home = Home::with(&[]).start();
+    let (id, token) = create_token(&home, "admin");
+    let folder = tempfile::tempdir().unwrap();
+    let backup = folder.path().join("backup.tar.gz").display().to_string();
+    cleave(&["backup", &backup, "--server", &home.url()]).ok();
+    cleave(&["token", "rm", &id, "--server", &home.url()]).ok();
+    home.interrupt();
+
+    let data = home.data();
+    fs::remove_dir_all(&data).unwrap();
+    let restored = cleave(&["restore", &backup, "--data", data.to_str().unwrap()]).ok();
+    home.restart();
+
+    assert_eq!(proxied_status(&home, &token), 401);
+    assert!(restored.stderr.contains("cleave token create"), "{restored:?}");
+}
+
+#[test]
 fn handler_of_a_host_name_has_no_path_under_other_hosts() {
     let folder = tempfile::tempdir().unwrap();
     let [kiosk, pricing] = UserModules::Web.write(folder.path(), 1);

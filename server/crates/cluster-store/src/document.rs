@@ -198,6 +198,20 @@ impl ClusterData {
         }
     }
 
+    /// Revokes the valid tokens of a backup that none of the replaced documents has, because nothing shows that they were
+    /// not revoked since. Returns their names.
+    pub fn revoke_unconfirmed(&mut self, replaced: &[Self], now_ms: u64) -> Vec<String> {
+        let mut names = Vec::new();
+        for record in &mut self.tokens {
+            let mut known = replaced.iter().flat_map(|data| &data.tokens);
+            if record.check(now_ms).is_ok() && !known.any(|later| later.id == record.id) {
+                record.revoked = true;
+                names.push(record.name.clone());
+            }
+        }
+        names
+    }
+
     fn note_withdrawn(&mut self, id: String) {
         if !self.withdrawn.contains(&id) {
             self.withdrawn.push(id);

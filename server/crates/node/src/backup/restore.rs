@@ -48,7 +48,7 @@ pub struct Restored {
     pub is_copy: bool,
     /// Folder with the former data, if there was any.
     pub replaced: Option<PathBuf>,
-    /// Queues whose messages are not where the backup expects them, and revocations that could not be read.
+    /// Queues whose messages are not where the backup expects them, and access that the former data cannot confirm.
     pub warnings: Vec<String>,
 }
 

@@ -1,49 +1,80 @@
 //! Keeps a restore from bringing back tokens and machines that have lost their access since the backup.
 //!
-//! Sessions of browsers need nothing here, because they end with the process.
+//! A token stays valid only if the replaced data confirms that. A machine stays unless that data has removed it, because a
+//! cluster that has lost its home node must find its machines again. Sessions of browsers end with the process.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use cleave_cluster_store::{ClusterData, ClusterStore};
+use cleave_common::clock::Clock;
 use tokio::runtime::Handle;
 
 use crate::cluster::cluster_document;
 
-/// Applies the revocations of `former` data directories to an unpacked backup. Returns a warning for each one that is
-/// damaged, which is a reason to restore and must not prevent it.
+/// Applies the revocations of `former` data directories to an unpacked backup. Returns warnings for the access that these
+/// cannot confirm.
 pub(super) fn keep(former: &[PathBuf], unpacked: &Path) -> Result<Vec<String>> {
     Handle::current().block_on(async {
         // No node starts with a damaged document, so that gives nobody access.
         let Ok(restored) = ClusterStore::open(cluster_document(unpacked)).await else {
             return Ok(Vec::new());
         };
+        let replaced = read_all(former).await;
 
-        let mut warnings = Vec::new();
-        for data in former {
-            match ClusterStore::open(cluster_document(data)).await {
-                Ok(replaced) => apply(&replaced.data(), &restored).await?,
-                Err(_) => warnings.push(format!(
-                    "the tokens and machines of `{}` cannot be read, so those of the backup are all valid; check \
-                     `cleave token ls` and `cleave machine ls`",
-                    data.display()
-                )),
-            }
+        let mut data = ClusterData::clone(&restored.data());
+        replaced
+            .iter()
+            .for_each(|replaced| data.keep_revocations(replaced));
+        let revoked = data.revoke_unconfirmed(&replaced, Clock::system().now_ms());
+        let warnings = [tokens_warning(&revoked), machines_warning(&data, &replaced)];
+
+        if data != *restored.data() {
+            let change = |stored: &mut ClusterData| {
+                stored.clone_from(&data);
+                Ok(())
+            };
+            let stored = restored.update(change).await;
+            stored.context("cannot keep the revoked tokens revoked")?;
         }
-        Ok(warnings)
+        Ok(warnings.into_iter().flatten().collect())
     })
 }
 
-async fn apply(replaced: &ClusterData, restored: &ClusterStore) -> Result<()> {
-    if *replaced == ClusterData::default() {
-        return Ok(());
+/// Leaves out a damaged document, which is a reason to restore and must not prevent it.
+async fn read_all(directories: &[PathBuf]) -> Vec<ClusterData> {
+    let mut documents = Vec::new();
+    for directory in directories {
+        if let Ok(store) = ClusterStore::open(cluster_document(directory)).await {
+            documents.push(ClusterData::clone(&store.data()));
+        }
     }
-    let change = |data: &mut ClusterData| {
-        data.keep_revocations(replaced);
-        Ok(())
-    };
-    restored
-        .update(change)
-        .await
-        .context("cannot keep the revoked tokens revoked")
+    documents
+}
+
+fn tokens_warning(revoked: &[String]) -> Option<String> {
+    (!revoked.is_empty()).then(|| {
+        format!(
+            "these tokens are now invalid, because the data directory cannot tell whether they were revoked after the \
+             backup: `{}`; replace them with `cleave token create` or `cleave machine token create`",
+            revoked.join("`, `")
+        )
+    })
+}
+
+fn machines_warning(restored: &ClusterData, replaced: &[ClusterData]) -> Option<String> {
+    let unconfirmed: Vec<&str> = restored
+        .machines
+        .keys()
+        .filter(|name| !replaced.iter().any(|data| data.machines.contains_key(*name)))
+        .map(|name| name.as_str())
+        .collect();
+
+    (!unconfirmed.is_empty()).then(|| {
+        format!(
+            "the data directory cannot tell whether these machines were removed after the backup: `{}`; remove such a \
+             machine again with `cleave machine rm`",
+            unconfirmed.join("`, `")
+        )
+    })
 }
