@@ -8,7 +8,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::attention::wait_concern;
-use crate::support::{CommandOutput, Home, Req, cleave, wait_for};
+use crate::support::{CommandOutput, Home, Req, cleave, cleave_in, wait_for};
 
 /// Number of messages with order keys, and of these keys.
 const MESSAGES: usize = 300;
@@ -244,9 +244,9 @@ fn store_is_recognized_with_another_host_name_and_password() {
 
     // The server refuses the recorded credentials.
     let file = home.data().join("queue-moves.json");
-    let outdated = std::fs::read_to_string(&file)
-        .unwrap()
-        .replace("default:hunter2", "former:wrong");
+    let recorded = std::fs::read_to_string(&file).unwrap();
+    assert!(recorded.contains("default:…@"), "{recorded}");
+    let outdated = recorded.replace("default:…", "former:wrong");
     for engine in [&alias, &url] {
         std::fs::write(&file, &outdated).unwrap();
         restart_with_engine(&mut home, engine);
@@ -318,6 +318,35 @@ fn backup_during_a_move_replaces_no_other_and_restore_names_a_later_one() {
     home.interrupt();
     let said = run_on_data(&home, "restore").ok().stderr;
     assert!(!said.contains("warning"), "{said}");
+}
+
+#[test]
+#[ignore = "needs redis"]
+fn password_of_a_move_outlasts_a_restart_but_is_in_no_backup() {
+    let server = servers::redis(&[]);
+    let url = format!("redis://default:hunter2@{}", server.host());
+    let mut home = Home::with(&[]).start();
+    send_sizes(&home, &[1, 2]);
+    run(&home, &["queue", "move", "orders", "--to", &url]).ok();
+    home.interrupt();
+    home.restart();
+    assert_eq!(sizes(&home), [1, 2]);
+
+    home.interrupt();
+    run_on_data(&home, "backup").ok();
+    std::fs::remove_dir_all(home.data()).unwrap();
+    run_on_data(&home, "restore").ok();
+    let data = home.data().display().to_string();
+    let up = ["up", "--ui=127.0.0.1:0", "--ingress=127.0.0.1:0", "--data", &data];
+    let said = cleave_in(&home.data(), &up).failed(1).stderr;
+    assert!(said.contains("whose password is in no backup"), "{said}");
+
+    let file = home.data().join("queue-moves.json");
+    let recorded = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, recorded.replace('…', "hunter2")).unwrap();
+    home.restart();
+    assert_eq!(sizes(&home), [1, 2]);
+    assert!(!std::fs::read_to_string(&file).unwrap().contains("hunter2"));
 }
 
 #[test]

@@ -79,8 +79,12 @@ pub use stats::{QueueTotals, WAIT_BOUNDS_MS};
 pub use stores::QueueStore;
 
 /// The small files that the queues keep in the data directory.
-pub const DOCUMENTS: [&dyn cleave_common::document::AnyDocument; 3] =
-    [&moves::MOVES, &schedule::SENT_TIMES, &used_servers::USED_SERVERS];
+pub const DOCUMENTS: [&dyn cleave_common::document::AnyDocument; 4] = [
+    &moves::MOVES,
+    &moves::PASSWORDS,
+    &schedule::SENT_TIMES,
+    &used_servers::USED_SERVERS,
+];
 
 use engines::{ConnectedEngine, Engines};
 use home_engine::HomeStorage;

@@ -82,6 +82,22 @@ impl EngineAddress {
         }
     }
 
+    /// Returns the address as it is [shown](Self::shown).
+    pub(super) fn without_password(&self) -> Self {
+        match self {
+            Self::Url(url) => Self::Url(EngineUrl {
+                kind: url.kind,
+                address: Address::new(&self.shown()),
+            }),
+            other => other.clone(),
+        }
+    }
+
+    /// Returns true if a placeholder stands for its password.
+    pub(super) fn lacks_password(&self) -> bool {
+        self.as_written().contains('…') && *self == self.without_password()
+    }
+
     /// Returns the scheme, hosts and database of a server, without user and settings. Returns `None` for SQLite.
     pub fn server(&self) -> Option<String> {
         let url = match self.resolve() {

@@ -17,6 +17,7 @@ mod holders;
 mod leftovers;
 mod lost_store;
 mod pages;
+mod passwords;
 mod record;
 mod reversal;
 mod sections;
@@ -38,6 +39,7 @@ use super::engines::{MoveProblem, OpenError, Routes};
 use super::settings::section;
 
 pub(super) use addresses::read_moves;
+pub(super) use passwords::PASSWORDS;
 pub(super) use record::{MOVES, MOVES_FILE, MoveFile, MoveRecord};
 
 use copier::Copier;

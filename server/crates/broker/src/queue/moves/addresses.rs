@@ -25,13 +25,17 @@ pub(in crate::queue) async fn read_moves(
         ids: HashMap::new(),
     };
     for (queue, record) in &mut records {
-        stores
-            .update(queue, &mut record.to, record.to_store.as_ref())
-            .await;
-        if !record.is_complete {
-            stores
-                .update(queue, &mut record.from, record.from_store.as_ref())
-                .await;
+        for (address, store) in record.engines_in_use() {
+            stores.update(queue, address, store).await;
+            if address.lacks_password() {
+                return Err(OpenError::Moves {
+                    file: database.with_file_name(MOVES_FILE),
+                    reason: format!(
+                        "`{queue}` uses {}, whose password is in no backup; write that in place of `…` in this file",
+                        address.shown()
+                    ),
+                });
+            }
         }
     }
     records.retain(|queue, record| !(record.is_complete && settings.engine(queue).is_same(&record.to)));

@@ -1,6 +1,6 @@
 //! `MoveRecord`: the state of a move, which a restart continues, and [`MoveFile`], which stores all of them.
 //!
-//! The addresses can contain passwords, so only the user of the node can read the file.
+//! Not here: how the passwords in the addresses are stored (`passwords`).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,6 +13,7 @@ use cleave_queue_engines::{MessageId, StoreId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
+use super::passwords;
 use super::sections::{Sections, Side};
 use crate::queue::engine_address::EngineAddress;
 use crate::queue::engines::OpenError;
@@ -20,7 +21,9 @@ use crate::queue::engines::OpenError;
 /// Name of the file in the data directory.
 pub(in crate::queue) const MOVES_FILE: &str = "queue-moves.json";
 
-pub(in crate::queue) const MOVES: Document<BTreeMap<QueueName, MoveRecord>, RefuseStart> = Document {
+pub(in crate::queue) type Records = BTreeMap<QueueName, MoveRecord>;
+
+pub(in crate::queue) const MOVES: Document<Records, RefuseStart> = Document {
     declaration: Declaration {
         name: MOVES_FILE,
         backup: Backup::BeforeQueues,
@@ -78,6 +81,12 @@ impl MoveRecord {
         }
     }
 
+    /// Returns the engines that the queue still needs, with their stores.
+    pub(super) fn engines_in_use(&mut self) -> impl Iterator<Item = (&mut EngineAddress, Option<&StoreId>)> {
+        let source = (!self.is_complete).then_some((&mut self.from, self.from_store.as_ref()));
+        [(&mut self.to, self.to_store.as_ref())].into_iter().chain(source)
+    }
+
     /// Exchanges source and target.
     pub(super) fn reverse(&mut self) {
         std::mem::swap(&mut self.from, &mut self.to);
@@ -127,7 +136,7 @@ impl MoveFile {
     pub(in crate::queue) fn read(database: &Path) -> Result<Self, OpenError> {
         let data = database.with_file_name("");
         Ok(Self {
-            records: Arc::new(Mutex::new(MOVES.read(&data)?.unwrap_or_default())),
+            records: Arc::new(Mutex::new(passwords::read(&data)?)),
             data: data.into(),
         })
     }
@@ -153,7 +162,7 @@ impl MoveFile {
         let data = Arc::clone(&self.data);
         // The task keeps the lock until the file is written, even if nobody waits for it any more.
         let writing = tokio::task::spawn_blocking(move || -> io::Result<()> {
-            MOVES.write(&data, &changed).map_err(io::Error::other)?;
+            passwords::write(&data, &changed).map_err(io::Error::other)?;
             *records = changed;
             Ok(())
         });
