@@ -53,6 +53,8 @@ pub struct Scenario {
     pub operations: Vec<Operation>,
     /// The text from which it was read.
     pub source: String,
+    /// The parts of that text which the target's node has declared as secrets.
+    pub node_secrets: Vec<String>,
     pub users: SetUpUsers,
 }
 

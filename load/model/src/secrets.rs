@@ -3,7 +3,9 @@
 //! A value is secret if its name says so (`password`, `api_key`), or its place: a header that is not known to be
 //! harmless, a text body, or anything that the setup sends. So is a segment of a path that looks like a token. A variable
 //! is secret if it is used in such a place. Files and environment variables are never stored. A value that is hidden
-//! needlessly costs only a `--scenario` for a repeat.
+//! needlessly costs only a `--scenario` for a repeat. `of_node` adds the secrets that only the target's node knows.
+
+mod of_node;
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
@@ -17,6 +19,7 @@ use crate::scenario;
 use crate::scenario::{Piece, Scenario, json_text, split};
 
 pub use cleave_protocol::api::load_requests::REDACTED;
+pub use of_node::{hide_node_secrets, stored_form};
 
 /// Words in the names of secret values.
 const SECRET_WORDS: [&str; 28] = [
@@ -77,10 +80,7 @@ pub struct RedactedScenario {
 /// Replaces the secret values of a scenario. Text that is not TOML becomes empty.
 pub fn redact(scenario: &str) -> RedactedScenario {
     let (table, found) = Found::search(scenario);
-    RedactedScenario {
-        toml: toml::to_string(&table).unwrap_or_default(),
-        names: found.names.into_iter().collect(),
-    }
+    found.into_redacted(&table)
 }
 
 /// Returns true if a stored scenario equals a file, except for the values that were replaced.
@@ -132,6 +132,13 @@ impl Found {
             found.variable(name, definition);
         }
         (root, found)
+    }
+
+    fn into_redacted(self, scenario: &Table) -> RedactedScenario {
+        RedactedScenario {
+            toml: toml::to_string(scenario).unwrap_or_default(),
+            names: self.names.into_iter().collect(),
+        }
     }
 
     fn step(&mut self, step: &mut Table, is_setup: bool) {
@@ -301,7 +308,8 @@ pub struct Secrets {
 
 impl Secrets {
     pub fn of(scenario: &Scenario) -> Self {
-        let (_, found) = Found::search(&scenario.source);
+        let (_, mut found) = Found::search(&scenario.source);
+        found.literals.extend(scenario.node_secrets.iter().cloned());
         let is_secret = |index: &usize| {
             let name = scenario.variables[*index].name.as_str();
             let table = name.split_once('.').map_or(name, |(table, _)| table);
@@ -444,7 +452,13 @@ fn is_secret_parameter(name: &str, value: &str) -> bool {
             || word.ends_with("sessionid")
     };
     let is_token = !value.contains('{') && looks_like_token(value);
-    is_token || is_secret_name(name) || has_secret(value) || lowercase_words(name).iter().any(is_credential)
+    // OAuth's `code` is a credential, but `zip_code` is none.
+    let is_code = name.eq_ignore_ascii_case("code");
+    is_token
+        || is_code
+        || is_secret_name(name)
+        || has_secret(value)
+        || lowercase_words(name).iter().any(is_credential)
 }
 
 fn lowercase_words(name: &str) -> Vec<String> {

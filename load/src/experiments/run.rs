@@ -97,7 +97,7 @@ impl RunPlan {
 
     /// Describes a run with the given options.
     pub fn new(options: &Options, measurement: Measurement) -> Self {
-        let redacted = secrets::redact(&options.scenario.source);
+        let redacted = secrets::stored_form(&options.scenario);
         Self {
             target: options.target.clone(),
             server: options.server.server().to_owned(),

@@ -13,7 +13,7 @@ use cleave_protocol::api::edge_costs::EdgeCosts;
 use cleave_protocol::api::endpoint::Endpoint;
 use cleave_protocol::api::faults::HandlerFault;
 use cleave_protocol::api::handlers::{Handler, HandlerState};
-use cleave_protocol::api::load_requests::{Proposal, ProposalsQuery};
+use cleave_protocol::api::load_requests::{Proposal, ProposalsQuery, SecretSearch};
 use cleave_protocol::api::nodes::Node;
 use cleave_protocol::api::placement::PlacementStatus;
 use cleave_protocol::api::{Status, endpoints};
@@ -98,6 +98,15 @@ impl Api {
             call.token.get_or_init(|| token);
         }
         Ok(())
+    }
+
+    /// Returns the node's secrets in a scenario. The node gets all of its text, so it must be the target.
+    pub async fn secrets_in(&self, scenario: &Scenario, target: &str) -> anyhow::Result<Vec<String>> {
+        self.check_target(target).await?;
+        let search = SecretSearch {
+            text: scenario.source.clone(),
+        };
+        Ok(self.client.send(&endpoints::FIND_SECRETS, &search).await?.parts)
     }
 
     /// Returns requests that reach one of these handlers, or any handler if there are none.

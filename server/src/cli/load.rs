@@ -378,10 +378,11 @@ async fn choose_and_send(
     shop: &mut Option<TemporaryNode>,
 ) -> Result<ExitCode, Error> {
     let is_fixed = named.is_some() || args.results.checks.baseline.is_some();
-    let requests = match named {
+    let mut requests = match named {
         Some(named) => named,
         None => args.default_requests().await?,
     };
+    args.hide_secrets(&mut requests.scenario).await;
     args.peak.check(&requests.scenario)?;
     let baseline = args.adopt_baseline(&requests.scenario)?;
     args.check(&requests.scenario)?;

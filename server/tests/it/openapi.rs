@@ -146,6 +146,7 @@ impl Checker<'_> {
             &endpoints::CALL_TOKEN,
             &json!({"owner": interface, "function": "supported-currencies"}),
         );
+        self.send(&endpoints::FIND_SECRETS, &json!({"text": "/cart"}));
         let send = endpoints::SEND_MESSAGE.at("notes");
         let id = self.send(&send, &json!({"text": "a", "headers": [["b", "c"]]}))["id"].clone();
         self.send(&send, &json!([{"base64": "/w=="}, {"priority": 1}]));

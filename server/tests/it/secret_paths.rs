@@ -44,6 +44,29 @@ fn token_of_a_request_is_in_no_span_and_no_report() {
 }
 
 #[test]
+fn short_secrets_of_a_target_are_in_no_report() {
+    let home = Home::shop()
+        .with_variable("WORD", "sesame")
+        .more_rules("[handler.door]\nsecrets = { word = 'env:WORD' }\n")
+        .start();
+
+    // The second page does not exist, so its report quotes the request.
+    for target in ["/cart?say=sesame&code=open1", "/sesame"] {
+        let line = format!(
+            "load --target {target} --rate 5 --duration 1s --warmup 0s --json - --no-save --server {}",
+            home.url()
+        );
+        let run = cleave_in(&home.data(), &line.split(' ').collect::<Vec<_>>());
+        let printed = format!("{}{}", run.stdout, run.stderr);
+        assert!(printed.contains("[redacted]"), "{printed}");
+        assert!(
+            !printed.contains("sesame") && !printed.contains("open1"),
+            "{printed}"
+        );
+    }
+}
+
+#[test]
 #[ignore = "needs components"]
 fn secret_url_is_in_no_part_of_a_span() {
     let port = ClosedPort::reserve();

@@ -120,6 +120,7 @@ impl Reader<'_> {
             setup: setup.unwrap_or_default(),
             operations: operations.unwrap_or_default(),
             source: self.document.text().to_owned(),
+            node_secrets: Vec::new(),
             users: Default::default(),
         }
     }

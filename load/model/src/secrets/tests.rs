@@ -141,8 +141,8 @@ fn page_after_a_login_stays_readable() {
 
 #[test]
 fn proposals_and_plans_hide_the_same_parameters() {
-    for name in "session sid sig session_id sessionId SID PHPSESSID jsessionid".split(' ') {
-        let path = format!("/a?side=1&design=2&{name}=SECRET");
+    for name in "code session sid sig session_id sessionId SID PHPSESSID jsessionid".split(' ') {
+        let path = format!("/a?side=1&zip_code=2&design=2&{name}=SECRET");
         let hidden = path.replace("SECRET", REDACTED);
         assert_eq!(without_secret_parameters(&path, false).unwrap(), hidden);
 

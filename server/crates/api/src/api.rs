@@ -224,6 +224,7 @@ fn measurement_routes() -> Router<AppState> {
         .serve(endpoints::LOAD_TEST_REPORT, load_tests::last_report)
         .serve(endpoints::PROPOSALS, proposals::list)
         .serve(endpoints::CALL_TOKEN, load_tests::call_token)
+        .serve(endpoints::FIND_SECRETS, load_tests::find_secrets)
         .serve(endpoints::LOAD_RUNS, load_tests::runs)
         .serve(endpoints::LOAD_RUN, load_tests::run)
         .serve(endpoints::DELETE_LOAD_RUN, load_tests::remove)

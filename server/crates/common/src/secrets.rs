@@ -10,6 +10,7 @@
 mod escapes;
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
 
@@ -96,6 +97,12 @@ impl Secrets {
     /// Returns a text with `placeholder` in place of the secrets.
     pub fn replace<'t>(&self, text: &'t str, placeholder: &str) -> Cow<'t, str> {
         self.replace_before(text, text.len(), placeholder)
+    }
+
+    /// Returns the secrets in a text, as they are spelled there.
+    pub fn found_in<'t>(&self, text: &'t str) -> BTreeSet<&'t str> {
+        let places = self.find(text, NESTING_MAX).into_iter();
+        places.filter_map(|range| text.get(range)).collect()
     }
 
     /// Returns the start of a text without the secrets, in at most `bytes_max` bytes. The cut leaves no part of a secret.

@@ -1,10 +1,14 @@
 //! The options that name the requests of a run, and what is sent without them.
 
 use clap::Args;
+use cleave_load::node::api::Api;
 use cleave_load_generator::progress::Event;
+use cleave_load_model::scenario::Scenario;
+use cleave_load_model::secrets::hide_node_secrets;
 use cleave_protocol::api::load_requests::RequestLine;
 use cleave_protocol::{InvalidInput, invalid};
 
+use super::target::default_target;
 use super::{LoadArgs, Reach, Requests, compare, proposals, repeatable};
 use crate::cli::client;
 use crate::cli::error::{Error, usage};
@@ -100,6 +104,23 @@ impl LoadArgs {
             }
         }
         Ok(())
+    }
+
+    /// Keeps the secrets of the target's node out of all that the run shows and stores. Another server names none.
+    pub(super) async fn hide_secrets(&self, scenario: &mut Scenario) {
+        if self.shop.demo {
+            return;
+        }
+        let target = match &self.origin {
+            Some(origin) => origin.clone(),
+            // The run reports a node that does not answer.
+            None => default_target(&self.server).await.unwrap_or_default(),
+        };
+
+        let api = Api::new(&client::for_server(&self.server));
+        if let Ok(found) = api.secrets_in(scenario, &target).await {
+            hide_node_secrets(scenario, found);
+        }
     }
 
     /// Notes the choice, and tells the user.

@@ -64,6 +64,7 @@ const REQUESTS: &str = r#"
     POST /stores/accept-loss {"store":"blobs"} => refused
     POST /load-tests {"rate_per_s":20,"duration_s":1,"more_options":{"no-save":"","warmup":"120s"}} => harmless
     POST /load-tests/call-tokens {"owner":"currency","function":"supported-currencies"} => harmless
+    POST /load-tests/secrets {"text":"/cart"} => harmless
     DELETE /load-tests - => harmless
     DELETE /load-runs/999999 - => refused
     POST /experiments {"kind":"comparison","title":"second"} => refused

@@ -4,7 +4,7 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::{Extension, Json};
 use cleave_ingress::blocking::run_blocking;
 use cleave_protocol::api::Page;
-use cleave_protocol::api::load_requests::{CallToken, CalledFunction};
+use cleave_protocol::api::load_requests::{CallToken, CalledFunction, FoundSecrets, SecretSearch};
 use cleave_protocol::api::load_runs::{LoadDiff, LoadDiffQuery, LoadReportQuery, LoadRun};
 use cleave_protocol::api::load_tests::{LoadSummary, LoadTest, LoadTestRequest, LoadTestStatus};
 use http::StatusCode;
@@ -67,6 +67,19 @@ pub(super) async fn call_token(
     let function = find_remotable(&app, &called.owner, &called.function)?;
     let token = app.call_tokens.issue(function, rand::random());
     Ok(Json(CallToken { token }))
+}
+
+/// Tells whether a guess is right, so it needs the role that can read secrets with a handler anyway.
+pub(super) async fn find_secrets(
+    app: AppState,
+    JsonBody(search): JsonBody<SecretSearch>,
+) -> JsonResult<FoundSecrets> {
+    let find = move || {
+        let found = app.recorder.secrets().found_in(&search.text);
+        found.into_iter().map(str::to_owned).collect()
+    };
+    let parts = run_blocking(find).await?;
+    Ok(Json(FoundSecrets { parts }))
 }
 
 pub(super) async fn runs(app: AppState) -> JsonResult<Page<LoadRun>> {

@@ -295,6 +295,9 @@ endpoints! {
     /// Lets a load generator on the node's machine call a function that is not public.
     CALL_TOKEN: POST "/load-tests/call-tokens", Operate, body load_requests::CalledFunction
         => load_requests::CallToken;
+    /// Finds the node's secrets in the requests of a load test, so that its report can leave them out.
+    FIND_SECRETS: POST "/load-tests/secrets", Admin, body load_requests::SecretSearch
+        => load_requests::FoundSecrets;
     /// Lists the stored runs.
     LOAD_RUNS: GET "/load-runs", View => Page<load_runs::LoadRun>;
     /// Returns the complete report of a run as JSON.

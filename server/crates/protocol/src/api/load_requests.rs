@@ -95,6 +95,21 @@ pub struct CallToken {
     pub token: String,
 }
 
+/// `POST load-tests/secrets`: a text that can have secrets of the node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct SecretSearch {
+    pub text: String,
+}
+
+/// The parts of a text that are secrets of the node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct FoundSecrets {
+    pub parts: Vec<String>,
+}
+
 /// A request that one line describes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RequestLine {
