@@ -1,6 +1,7 @@
 //! `Offer`: a component that the user has dropped or chosen, and the rules for its deployment.
 
 use cleave_protocol::HandlerName;
+use cleave_protocol::api::deployment::rejected_handler;
 use cleave_protocol::api::handlers::{Handler, NextStep, NextStepKind};
 use cleave_protocol::api::problem::Problem;
 use cleave_protocol::file_kind::{FileKind, WrongFile};
@@ -160,6 +161,14 @@ pub fn step_code(step: &NextStep, origin: &str) -> Option<String> {
     Some(Vec::from_iter(lines).join("\n"))
 }
 
+/// Returns the stage of the file that shows why a deployment of this many files has failed.
+pub fn failed(mut problem: Problem, files: usize) -> Stage {
+    if files > 1 && rejected_handler(&problem).is_some() {
+        problem.detail = format!("no file was deployed, because of this one: {}", problem.detail);
+    }
+    Stage::Failed(problem)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -215,6 +224,19 @@ mod tests {
                 "Deploy 2, replace 1"
             ]
         );
+    }
+
+    #[test]
+    fn rejection_of_one_file_says_that_the_others_were_not_deployed() {
+        let json = r#"{"title": "", "status": 422, "code": "", "detail": "it traps", "pointer": "/till"}"#;
+        let problem: Problem = serde_json::from_str(json).unwrap();
+        let detail = |files| match failed(problem.clone(), files) {
+            Stage::Failed(problem) => problem.detail,
+            _ => String::new(),
+        };
+
+        assert_eq!(detail(1), "it traps");
+        assert_eq!(detail(2), "no file was deployed, because of this one: it traps");
     }
 
     #[test]

@@ -16,9 +16,10 @@ pub fn hide_node_secrets(scenario: &mut Scenario, found: Vec<String>) {
 
     hide(&mut scenario.name);
     scenario.setup.iter_mut().for_each(|step| hide(&mut step.label));
-    for discovery in &mut scenario.discoveries {
-        hide(&mut discovery.path);
-    }
+    scenario
+        .discoveries
+        .iter_mut()
+        .for_each(|page| hide(&mut page.path));
     for operation in &mut scenario.operations {
         hide(&mut operation.name);
         operation.steps.iter_mut().for_each(|step| hide(&mut step.label));

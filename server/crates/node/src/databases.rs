@@ -38,6 +38,8 @@ use migrations::Failure;
 const NAMES_MAX: usize = 5;
 /// Pause before a server that is down is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The remedy for a server that a temporary node or a copy must not use. No deployment changes that.
+const START_WITH_ALLOW: &str = "if it may change that database, run the command again with this option";
 
 /// The names of the migration files of a deployment.
 #[derive(Debug, Default)]
@@ -244,6 +246,9 @@ impl Databases {
     /// `changes` names the files that the deployment has applied before the error.
     async fn reject(&self, database: &Database, error: &Error, changes: &[String]) -> Rejection {
         let mut rejection = to_rejection(error, changes);
+        if database.is_withheld() {
+            START_WITH_ALLOW.clone_into(&mut rejection.remedy);
+        }
         if database.is_dev && matches!(database.list_pending().await, Err(Error::Misconfigured(_))) {
             let reset = match Inspector::new(&database.settings).system() {
                 System::Sqlite => format!("delete `{}`", self.data.join(DATABASES_FOLDER).display()),
@@ -318,6 +323,7 @@ impl Databases {
         let text = match (failure.map(|failure| failure.reason), pending) {
             (None, pending) => pending?,
             (Some(failure), Some(pending)) if failure != pending => format!("{failure}; {pending}"),
+            (Some(failure), _) if database.is_withheld() => format!("{failure}; {START_WITH_ALLOW}"),
             (Some(failure), _) => format!("{failure}; correct that, then deploy one of its handlers again"),
         };
         Some(Concern::new("migration", name, text))
@@ -417,6 +423,11 @@ impl Databases {
 }
 
 impl Database {
+    /// Returns true if the node is isolated from its server, and so has no URL for it.
+    fn is_withheld(&self) -> bool {
+        self.settings.address.is_empty()
+    }
+
     /// Returns true if a version is deployed although the server is down.
     fn can_wait(&self, is_replacement: bool) -> bool {
         !is_replacement || self.migrations.is_none()

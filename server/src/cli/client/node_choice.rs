@@ -108,7 +108,7 @@ fn only(mut urls: Vec<String>) -> Result<String, String> {
     match urls.as_slice() {
         [url] => Ok(url.clone()),
         _ => Err(format!(
-            "several nodes could be meant ({}); run the command in the folder of one, or name it",
+            "several nodes could be meant ({}); name one",
             urls.join(", ")
         )),
     }

@@ -17,7 +17,7 @@ const CRASHING: &str = r#"(component
 fn only_the_owner_sees_the_exception_of_a_public_function() {
     let _slot = Slot::take();
     let project = tempfile::tempdir().unwrap();
-    let config = format!("{PROJECT}[public]\ninterfaces = ['shop:stock/stock']\n");
+    let config = format!("{PROJECT}[public.'shop:stock/stock']\n");
     std::fs::write(project.path().join("cleave.toml"), config).unwrap();
     std::fs::create_dir(project.path().join("src")).unwrap();
     std::fs::write(source(project.path()), wat::parse_str(CRASHING).unwrap()).unwrap();
@@ -26,7 +26,7 @@ fn only_the_owner_sees_the_exception_of_a_public_function() {
     let api = Client::new(&api_address(&mut dev, "stock"));
     let status: cleave_protocol::api::Status = api.get("/api/v1/status");
     let ingress = Client::new(&status.ingress.to_string());
-    let call = || Req::new(Method::POST, "/~ingress/api/shop:stock/stock/count").json(&json!({}));
+    let call = || Req::new(Method::POST, "/~ingress/shop:stock/stock/count").json(&json!({}));
 
     let of_owner = ingress.send(call()).text();
     assert!(of_owner.contains("unreachable"), "{of_owner}");

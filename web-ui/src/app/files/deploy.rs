@@ -184,8 +184,9 @@ impl Deploy {
                     .iter()
                     .find(|(_, name)| Some(name.as_str()) == rejected_handler(&problem));
                 let id = rejected.map_or(ids[0], |(id, _)| *id);
+                let stage = deployment::failed(problem, ids.len());
                 self.set_stages(&ids, &Stage::Offered);
-                self.change(id, |offer| offer.stage = Stage::Failed(problem));
+                self.change(id, |offer| offer.stage = stage);
                 Err(id)
             }
         }
