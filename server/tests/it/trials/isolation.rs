@@ -153,6 +153,7 @@ fn temporary_node_reaches_only_what_its_command_allows() {
     ];
     let refused = cleave_in(project.path(), &compare).failed(1);
     assert!(refused.stderr.contains("`--allow db:app`"), "{refused:?}");
+    assert!(!refused.stderr.contains("deploy the handler"), "{refused:?}");
     assert_eq!(project.count_connections(), 0);
 }
 
