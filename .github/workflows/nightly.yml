@@ -52,10 +52,6 @@ jobs:
           PROPTEST_RNG_SEED: ${{ github.run_number }}
 
   fuzz:
-    strategy:
-      fail-fast: false
-      matrix:
-        folder: [server, server/crates/protocol]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
@@ -64,10 +60,13 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install nightly && cargo +nightly install --locked cargo-fuzz
       - name: Run each target for ten minutes
-        working-directory: ${{ matrix.folder }}
+        working-directory: server
+        env:
+          # For the names of functions in the report of a crash.
+          CARGO_PROFILE_RELEASE_STRIP: "false"
         run: |
           # In the head of the loop, a failure of this command would go unnoticed.
           targets=$(cargo +nightly fuzz list)
           for target in $targets; do
-            cargo +nightly fuzz run "$target" -- -max_total_time=600
+            cargo +nightly fuzz run --features targets "$target" -- -max_total_time=600
           done

@@ -1,5 +1,5 @@
-//! Compares the codec with wasmtime's `Val` on types and values generated from the input. Run it with `cargo fuzz run
-//! codec` in `server` and a nightly compiler. Every test run also executes its body with random bytes.
+//! Compares the codec with wasmtime's `Val` on types and values generated from the input.
+//! Every test run also executes its body with random bytes.
 
 #![no_main]
 

@@ -1,5 +1,5 @@
-//! Takes the input apart as a composed component. Run it with `cargo fuzz run composition` in `server` and a nightly
-//! compiler. Every test run also executes its body with damaged files.
+//! Takes the input apart as a composed component.
+//! Every test run also executes its body with damaged files.
 
 #![no_main]
 

@@ -1,5 +1,5 @@
-//! Parses the input as a read-only folder of a component. Run it with `cargo fuzz run folders` in `server` and a nightly
-//! compiler. Every test run also executes its body with damaged sections.
+//! Parses the input as a read-only folder of a component.
+//! Every test run also executes its body with damaged sections.
 
 #![no_main]
 

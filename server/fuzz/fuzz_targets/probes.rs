@@ -1,4 +1,4 @@
-//! Puts probes into the input as TypeScript. Run it with `cargo fuzz run probes` in `server` and a nightly compiler.
+//! Puts probes into the input as TypeScript.
 //! Every test run also does so with random programs.
 
 #![no_main]

@@ -1,5 +1,5 @@
-//! Converts the input as a protobuf message, and the result back. Run it with `cargo fuzz run protobuf` in `server` and a
-//! nightly compiler. Every test run also does so with damaged messages of random types.
+//! Converts the input as a protobuf message, and the result back.
+//! Every test run also does so with damaged messages of random types.
 
 #![no_main]
 

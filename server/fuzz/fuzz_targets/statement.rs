@@ -1,4 +1,4 @@
-//! Describes the input as an SQL statement. Run it with `cargo fuzz run statement` in `server` and a nightly compiler.
+//! Describes the input as an SQL statement.
 //! Every test run also does so with random statements.
 
 #![no_main]

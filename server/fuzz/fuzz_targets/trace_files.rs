@@ -1,5 +1,5 @@
-//! Reads the input as a trace file of any format, also as gzip. Run it with `cargo fuzz run trace_files` in `server` and
-//! a nightly compiler. Every test run also executes its body with damaged files of Zipkin.
+//! Reads the input as a trace file of any format, also as gzip.
+//! Every test run also executes its body with damaged files of Zipkin.
 
 #![no_main]
 

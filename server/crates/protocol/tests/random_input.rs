@@ -1,8 +1,8 @@
 //! Runs the fuzz targets with random bytes. Some inputs start with valid frames or small numbers, so that decoders are
 //! tested beyond their first byte.
 
-#[path = "../fuzz/targets.rs"]
-mod targets;
+#[path = "../../../fuzz/decoders.rs"]
+mod decoders;
 
 use bytes::BytesMut;
 use cleave_protocol::frame::{self, Hello, Status};
@@ -56,16 +56,16 @@ proptest! {
 
     #[test]
     fn value_decoders_survive_random_input(bytes in random_input()) {
-        targets::decode_values(&bytes);
+        decoders::decode_values(&bytes);
     }
 
     #[test]
     fn frame_decoders_survive_random_input(bytes in random_input()) {
-        targets::decode_frames(&bytes);
+        decoders::decode_frames(&bytes);
     }
 
     #[test]
     fn preface_decoder_survives_random_input(bytes in random_input()) {
-        targets::decode_preface(&bytes);
+        decoders::decode_preface(&bytes);
     }
 }

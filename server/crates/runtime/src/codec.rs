@@ -8,7 +8,7 @@
 //! Steps 1, 4, 7 and 9 of a call happen inside these two types, so they also measure the time. For unsampled calls the
 //! clock is not read.
 
-#[cfg(any(fuzzing, test))]
+#[cfg(any(feature = "fuzzing", test))]
 mod differential;
 mod layout;
 mod lift;
@@ -29,7 +29,7 @@ use wasmtime::component::__internal::{CanonicalAbiInfo, InstanceType, InterfaceT
 use wasmtime::component::{ComponentNamedList, ComponentType};
 use wasmtime::{Result, ValRaw, format_err};
 
-#[cfg(fuzzing)]
+#[cfg(feature = "fuzzing")]
 pub use differential::check_input;
 
 /// The number of slots that is sufficient for the parameters of every export.

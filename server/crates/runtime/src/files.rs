@@ -113,7 +113,7 @@ fn is_relative_path(path: &str) -> bool {
 }
 
 /// Parses any bytes as a folder. Panics if a path leaves it.
-#[cfg(any(test, fuzzing))]
+#[cfg(any(test, feature = "fuzzing"))]
 pub fn check_input(bytes: &[u8]) {
     use std::path::{Component, Path};
 

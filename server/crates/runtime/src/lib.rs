@@ -101,7 +101,7 @@ use wasmtime::component::Linker;
 
 use artifact::Artifact;
 use cache::CodeCache;
-#[cfg(fuzzing)]
+#[cfg(feature = "fuzzing")]
 pub use codec::check_input;
 use component_store::ComponentStore;
 use deployed::{Deployed, LinkContext};

@@ -1,8 +1,8 @@
 //! Fuzz targets: decoders of values, frames and control streams, with arbitrary bytes as input.
 //!
 //! A decoder may return an error but must not panic. Accepted input must stay the same after encoding and decoding it
-//! again. `cargo fuzz run values|frames|preface` in `server/crates/protocol` searches for violations and needs a nightly
-//! compiler. The test `random_input` passes random bytes to the same functions.
+//! again. The targets `values`, `frames` and `preface` search for violations. The test `random_input` of
+//! `cleave-protocol` passes random bytes to the same functions.
 
 use bytes::{Bytes, BytesMut};
 use cleave_protocol::builtin::{messaging, queue, state};

@@ -1,9 +1,0 @@
-//! See `targets::decode_frames`.
-
-#![no_main]
-
-#[path = "../targets.rs"]
-#[expect(dead_code, reason = "the other targets are programs of their own")]
-mod targets;
-
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| targets::decode_frames(bytes));
