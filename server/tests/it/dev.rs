@@ -97,6 +97,7 @@ fn dev_once_writes_the_component_and_starts_no_node() {
     let written = std::fs::read(project.path().join("stock.wasm")).unwrap();
     assert!(written == read_component("catalog"));
     assert!(!project.path().join(".cleave/node").exists());
+    assert!(project.path().join(".cleave/cleave.schema.json").is_file());
 }
 
 #[test]

@@ -24,6 +24,7 @@ mod policies;
 mod quantity;
 mod queues;
 mod reload;
+mod schema;
 mod sections;
 mod services;
 mod settings;
@@ -68,6 +69,7 @@ pub use grpc::PublicSections;
 pub use ingress::Ingress;
 pub use isolation::{Allowed, Isolation, Trial, Withheld};
 pub use policies::PolicySwitches;
+pub use schema::JSON_SCHEMA;
 pub use settings::{SettingSource, Tls};
 pub use store::Store;
 

@@ -40,7 +40,7 @@ fn problems(text: &str) -> String {
 }
 
 /// Returns the example file with its commented settings enabled.
-fn example_with_everything() -> String {
+pub(super) fn example_with_everything() -> String {
     let line = |line: &str| match line.strip_prefix('#') {
         Some(setting) if setting.starts_with(|c: char| c == '[' || c.is_ascii_lowercase()) => {
             setting.to_owned()

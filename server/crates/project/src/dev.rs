@@ -11,9 +11,9 @@ pub mod watcher;
 
 use cleave_common::command_error::{Error, failed};
 
-use crate::{Build, Project, Say};
+use crate::{Build, Project, Say, schema_file};
 
-/// Provides the tools of the chosen handlers.
+/// Provides the tools of the chosen handlers, and the schema for editors.
 pub async fn prepare(project: &Project, say: Say) -> Result<(), Error> {
     // The programs of the machine come first, because they install those of the project.
     let mut problems = Vec::new();
@@ -27,6 +27,7 @@ pub async fn prepare(project: &Project, say: Say) -> Result<(), Error> {
         return Err(Error::Failed(problems.join("\n")));
     }
 
+    schema_file::write(&project.root)?;
     rust_target::add_missing(project, say).await;
     for build in project.chosen() {
         support_files::update(build, say)?;

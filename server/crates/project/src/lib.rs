@@ -8,6 +8,7 @@
 
 pub mod dev;
 pub mod new;
+mod schema_file;
 pub mod wit_deps;
 pub mod wit_packages;
 

@@ -19,6 +19,8 @@ use cleave_common::command_error::{Error, failed};
 use cleave_common::output_file::write_with_folders;
 use cleave_protocol::HandlerName;
 
+use crate::{CONFIG, schema_file};
+
 /// Writes the files into a directory that must be new or empty.
 pub fn write(directory: &Path, files: &[(String, String)]) -> Result<(), Error> {
     ensure_free(directory)?;
@@ -43,6 +45,9 @@ fn write_files(directory: &Path, files: &[(String, String)]) -> Result<(), Error
     for (path, text) in files {
         write_with_folders(&directory.join(path), text)
             .map_err(|error| failed!("{error}; run the command in a directory that you can write"))?;
+    }
+    if files.iter().any(|(path, _)| path == CONFIG) {
+        schema_file::write(directory)?;
     }
     Ok(())
 }

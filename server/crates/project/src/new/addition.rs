@@ -10,7 +10,7 @@ use cleave_common::output_file::write_file;
 use cleave_config::{Config, Dev};
 use cleave_protocol::HandlerName;
 
-use crate::{CONFIG, Project, Say};
+use crate::{CONFIG, Project, Say, schema_file};
 
 /// A checked change that is not written yet.
 pub struct Addition {
@@ -64,13 +64,14 @@ impl Addition {
 
     pub fn write(&self, say: Say) -> Result<(), Error> {
         let config = Path::new(CONFIG);
-        let before = self.before.as_deref().unwrap_or_default();
+        let before = self.before.as_deref().unwrap_or(schema_file::DIRECTIVE);
         let is_converted = fs::read(config).is_ok_and(|bytes| bytes != before.as_bytes());
         write_file(config, format!("{before}{}", self.appended))?;
         if is_converted {
             say(&format!("`{CONFIG}` is now in UTF-8 without a byte-order mark"));
         }
 
+        schema_file::write(Path::new("."))?;
         let ignored = Path::new(".gitignore");
         if self.before.is_none() && !ignored.exists() {
             write_file(ignored, "/.cleave/\n")?;

@@ -14,6 +14,7 @@ use super::scaffold::{Kind, Place, Scaffold};
 use super::templates::Templates;
 use super::{ensure_free, write_files};
 use crate::CONFIG;
+use crate::schema_file::DIRECTIVE;
 use crate::wit_packages::WitPackages;
 
 const INTERFACE: &str = "local:greeter/greeter";
@@ -53,7 +54,7 @@ pub fn create(directory: &Path, name: &HandlerName, language: Language) -> Resul
     files.extend(templates.files(&["app/".to_owned(), format!("{}/app/", language.name())]));
     files.insert(
         CONFIG.to_owned(),
-        format!("{}\n{}", greeter.sections, web.sections),
+        format!("{DIRECTIVE}{}\n{}", greeter.sections, web.sections),
     );
     let files: Vec<_> = files.into_iter().collect();
     write_files(directory, &files)?;

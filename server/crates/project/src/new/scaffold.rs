@@ -8,6 +8,7 @@ use cleave_protocol::{HandlerName, InterfaceName};
 use super::language::Language;
 use super::names::snake_case;
 use super::templates::Templates;
+use crate::schema_file::DIRECTIVE;
 use crate::wit_packages::{HTTP_HANDLER, Interface, WitPackages, is_wasi_0_3};
 
 /// Address of the ingress of `cleave dev`, if its port is free.
@@ -197,7 +198,11 @@ fn values(
     let (dev_section, to_project, config) = if place.is_added {
         (format!("[dev.{name}]"), "cd .. && ", "../cleave.toml")
     } else {
-        (format!("[dev]\nhandler = \"{name}\""), "", "cleave.toml")
+        (
+            format!("{DIRECTIVE}[dev]\nhandler = \"{name}\""),
+            "",
+            "cleave.toml",
+        )
     };
     // Those that the template uses itself need no example, and are the last ones.
     let is_own = |interface: &Interface| kind.own_imports().iter().any(|own| interface.id.starts_with(own));

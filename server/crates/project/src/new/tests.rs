@@ -6,8 +6,8 @@ use wit_parser::{Resolve, Type, TypeDefKind};
 use super::language::Language;
 use super::scaffold::{Kind, Place, Scaffold};
 use super::*;
+use crate::Project;
 use crate::wit_packages::{self, WitPackages};
-use crate::{CONFIG, Project};
 
 fn project(language: Language, is_http: bool, imports: &[&str]) -> Vec<(String, String)> {
     let imports: Vec<_> = imports
@@ -97,6 +97,25 @@ fn websocket_templates_export_the_events() {
         assert!(text(&files, "wit/world.wit").contains("export cleave:websocket/events"));
         assert!(text(&files, language.component_file().unwrap()).contains("broadcast("));
         assert!(text(&files, "README.md").contains("ws://127.0.0.1:8080/~chat/"));
+    }
+}
+
+#[test]
+fn new_projects_point_editors_to_their_schema() {
+    let parent = tempfile::tempdir().unwrap();
+    let mut roots = vec![parent.path().join("app")];
+    application::create(&roots[0], &HandlerName::parse("app").unwrap(), Language::Js).unwrap();
+    for language in Language::ALL {
+        let root = parent.path().join(language.name());
+        write(&root, &project(language, false, &[])).unwrap();
+        roots.push(root);
+    }
+
+    for root in roots {
+        let config = fs::read_to_string(root.join(CONFIG)).unwrap();
+        let path = config.lines().next().unwrap().strip_prefix("#:schema ").unwrap();
+        assert!(fs::read_to_string(root.join(path)).unwrap() == cleave_config::JSON_SCHEMA);
+        assert_eq!(config.matches("#:schema").count(), 1, "{config}");
     }
 }
 
