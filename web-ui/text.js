@@ -45,7 +45,10 @@ function beforeUse(node, prepare) {
         Object.defineProperty(node, name, {
             configurable: true,
             get: () => (prepare(), node[name]),
-            set: value => (prepare(), (node[name] = value)),
+            set: value => {
+                prepare();
+                node[name] = value;
+            },
         });
     }
 }

@@ -3,6 +3,7 @@
 # reason as the last error. Changes only namespaces of its own, and the target directory.
 #
 # Usage: needs.sh NEED TARGET_DIRECTORY
+# shellcheck disable=SC2015 # In `A && B || lacks`, both failures have the same reason.
 
 # Fails with a reason and packages.
 lacks() {

@@ -69,7 +69,8 @@ def check_grpcio(binary, api, ingress):
 def check_generated_client(ingress):
     Path("client.json").write_text(json.dumps({"package_name_override": "shop_client"}))
     document = f"http://{ingress}/~ingress/openapi.json"
-    run("openapi-python-client", "generate", "--url", document, "--meta=none", "--config=client.json", "--fail-on-warning")
+    options = ["--meta=none", "--config=client.json", "--fail-on-warning"]
+    run("openapi-python-client", "generate", "--url", document, *options)
     client = importlib.import_module("shop_client").Client(f"http://{ingress}")
     models = importlib.import_module("shop_client.models")
     convert = importlib.import_module("shop_client.api.shopcurrencycurrency.shop_currency_currency_convert")

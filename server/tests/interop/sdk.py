@@ -1,9 +1,9 @@
 """Tests Cleave with OpenTelemetry's Python SDK.
 
-`cargo xtask interop` starts this program with the binary and a directory. Each successful check prints a line; the first
-failed one ends the program. The SDK sends spans, which are read back through the APIs of Cleave, Jaeger and Tempo. The
-protobuf responses are parsed with OpenTelemetry's own classes. A second Cleave receives the exported spans and must have
-the same ones.
+`cargo xtask interop` starts this program with the binary and a directory. Each successful check prints a line; the
+first failed one ends the program. The SDK sends spans, which are read back through the APIs of Cleave, Jaeger and
+Tempo. The protobuf responses are parsed with OpenTelemetry's own classes. A second Cleave receives the exported spans
+and must have the same ones.
 """
 
 import gzip
@@ -193,7 +193,8 @@ def main():
         report("invalid bodies return a Status, invalid spans partial_success")
         text = first.read("/metrics").decode()
         families = {family.name: family for family in text_string_to_metric_families(text)}
-        taken = [it.value for it in families["cleave_otlp_spans"].samples if it.labels == {"way": "in", "outcome": "taken"}]
+        samples = families["cleave_otlp_spans"].samples
+        taken = [it.value for it in samples if it.labels == {"way": "in", "outcome": "taken"}]
         assert taken == [6.0], taken
         report(f"/metrics: {len(families)} families, read by prometheus_client's OpenMetrics parser")
         status = first.json("/api/v1/status")["otlp"]

@@ -1,5 +1,6 @@
 #!/bin/sh
 # Stands for the program by whose name it is called. Whatever would download something fails.
+# shellcheck disable=SC2086 # NEEDS is a list of words.
 
 case "${0##*/} $*" in
 "cargo metadata"*) echo '{"packages": []}' ;;

@@ -40,14 +40,21 @@ fn read(request: &IncomingRequest) -> Result<Request, &'static str> {
     let (path, query) = target.split_once('?').unwrap_or((&target, ""));
     let headers = request.headers().entries().into_iter();
     let headers = headers.map(|(name, value)| {
-        (name.to_ascii_lowercase(), String::from_utf8_lossy(&value).into_owned())
+        (
+            name.to_ascii_lowercase(),
+            String::from_utf8_lossy(&value).into_owned(),
+        )
     });
     Ok(Request {
         method: method(request.method()),
         path: path.to_owned(),
         query: query.to_owned(),
         headers: headers.collect(),
-        body: read_body(&request.consume().map_err(|()| "the request has no body\n")?)?,
+        body: read_body(
+            &request
+                .consume()
+                .map_err(|()| "the request has no body\n")?,
+        )?,
     })
 }
 
@@ -74,7 +81,9 @@ fn read_body(body: &IncomingBody) -> Result<Vec<u8>, &'static str> {
         match stream.blocking_read(READ_BYTES) {
             Ok(more) => bytes.extend_from_slice(&more),
             Err(StreamError::Closed) => return Ok(bytes),
-            Err(StreamError::LastOperationFailed(_)) => return Err("the request ended too early\n"),
+            Err(StreamError::LastOperationFailed(_)) => {
+                return Err("the request ended too early\n");
+            }
         }
     }
 }
@@ -87,7 +96,9 @@ fn write(response: &Response, out: ResponseOutparam) {
         .collect();
     let headers = Fields::from_list(&headers).expect("the headers are valid");
     let outgoing = OutgoingResponse::new(headers);
-    outgoing.set_status_code(response.status).expect("the status is valid");
+    outgoing
+        .set_status_code(response.status)
+        .expect("the status is valid");
     let body = outgoing.body().expect("the body is taken once");
     ResponseOutparam::set(out, Ok(outgoing));
     // An error means that the client has gone.

@@ -28,8 +28,15 @@ pub struct Response {
 impl Response {
     /// Creates a response with plain text.
     pub fn text(status: u16, text: impl Into<Vec<u8>>) -> Self {
-        let media_type = ("content-type".to_owned(), "text/plain; charset=utf-8".to_owned());
-        Self { status, headers: vec![media_type], body: text.into() }
+        let media_type = (
+            "content-type".to_owned(),
+            "text/plain; charset=utf-8".to_owned(),
+        );
+        Self {
+            status,
+            headers: vec![media_type],
+            body: text.into(),
+        }
     }
 }
 
@@ -47,7 +54,12 @@ mod tests {
     use super::*;
 
     fn request(method: &str, path: &str) -> Request {
-        Request { method: method.into(), path: path.into(), body: b"hi".to_vec(), ..Request::default() }
+        Request {
+            method: method.into(),
+            path: path.into(),
+            body: b"hi".to_vec(),
+            ..Request::default()
+        }
     }
 
     #[test]

@@ -26,7 +26,11 @@ impl Guest for Component {
         })
     }
 
-    fn on_message(_connection: String, _data: String, message: Message) -> Result<Option<String>, String> {
+    fn on_message(
+        _connection: String,
+        _data: String,
+        message: Message,
+    ) -> Result<Option<String>, String> {
         panic::log_panics();
         if let Message::Text(name) = message {
             let greeting = Message::Text(crate::greet(&name));

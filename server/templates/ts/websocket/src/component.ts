@@ -13,7 +13,7 @@ export const events = {
     return { protocol: undefined, data: "" };
   },
 
-  onMessage(connection: string, data: string, message: Message) {
+  onMessage(_connection: string, _data: string, message: Message) {
     if (message.tag === "text") {
       broadcast(GROUP, { tag: "text", val: greet(message.val) }, undefined);
     }

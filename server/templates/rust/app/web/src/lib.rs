@@ -28,8 +28,15 @@ pub struct Response {
 impl Response {
     /// Creates a response with plain text.
     pub fn text(status: u16, text: impl Into<Vec<u8>>) -> Self {
-        let media_type = ("content-type".to_owned(), "text/plain; charset=utf-8".to_owned());
-        Self { status, headers: vec![media_type], body: text.into() }
+        let media_type = (
+            "content-type".to_owned(),
+            "text/plain; charset=utf-8".to_owned(),
+        );
+        Self {
+            status,
+            headers: vec![media_type],
+            body: text.into(),
+        }
     }
 }
 
@@ -63,12 +70,19 @@ mod tests {
     use super::*;
 
     fn home_page(query: &str) -> Request {
-        Request { method: "GET".into(), path: "/".into(), query: query.into(), ..Request::default() }
+        Request {
+            method: "GET".into(),
+            path: "/".into(),
+            query: query.into(),
+            ..Request::default()
+        }
     }
 
     #[test]
     fn shows_the_greeting() {
-        let response = route::<()>(&home_page("name=Ada%20L"), |name| Ok(format!("Hi, {name}!")));
+        let response = route::<()>(&home_page("name=Ada%20L"), |name| {
+            Ok(format!("Hi, {name}!"))
+        });
         assert_eq!(response.body, b"Hi, Ada L!\n");
     }
 

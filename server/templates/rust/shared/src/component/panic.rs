@@ -8,6 +8,8 @@ use super::wasi::logging::logging::{Level, log};
 pub fn log_panics() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
-        std::panic::set_hook(Box::new(|panic| log(Level::Critical, "", &panic.to_string().replace('\n', " "))));
+        std::panic::set_hook(Box::new(|panic| {
+            log(Level::Critical, "", &panic.to_string().replace('\n', " "))
+        }));
     });
 }
