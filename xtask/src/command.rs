@@ -39,6 +39,19 @@ pub fn run(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
+/// Like [`run`], with files as the last arguments. An error leaves them out, because they can be hundreds.
+pub fn run_on(command: &mut Command, files: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Result<()> {
+    let line = command_line(command);
+    let status = command
+        .args(files)
+        .status()
+        .with_context(|| format!("start `{line}`"))?;
+    if !status.success() {
+        bail!("`{line} …` failed ({status})");
+    }
+    Ok(())
+}
+
 /// Runs a program and returns its standard output.
 pub fn capture_stdout(command: &mut Command) -> Result<String> {
     let output = command

@@ -19,7 +19,7 @@ use crate::project::{Package, Project, write_if_changed};
 use crate::wasm_std::{TARGET, WasmStd};
 
 /// Profile for guests in the root Cargo.toml.
-const PROFILE: &str = "guest";
+pub const PROFILE: &str = "guest";
 
 /// Purpose of a guest, determined by its folder.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,7 +65,7 @@ pub fn build(project: &Project, wasm_std: &WasmStd, kinds: &[GuestKind]) -> Resu
     Ok(guests)
 }
 
-fn kind(package: &Package) -> Option<GuestKind> {
+pub fn kind(package: &Package) -> Option<GuestKind> {
     package.module.as_ref()?;
     if package.folder.starts_with("handlers/") {
         Some(GuestKind::Handler)
