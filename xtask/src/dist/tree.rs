@@ -92,7 +92,7 @@ impl Tree {
         let path = path
             .to_str()
             .with_context(|| format!("{} is not UTF-8", path.display()))?;
-        let metadata = found.metadata()?;
+        let metadata = fs::metadata(found.path())?;
         let mode = match metadata.permissions().mode() & 0o7777 {
             MODE_SHARED_FOLDER => MODE_SHARED_FOLDER,
             mode if mode & 0o100 != 0 => MODE_PROGRAM,

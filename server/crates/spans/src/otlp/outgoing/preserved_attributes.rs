@@ -102,7 +102,9 @@ impl<'a> PreservedAttributes<'a> {
         let original_type = self.original_types.get(name).and_then(Json::as_str);
         let value = match (original_type, value) {
             (Some("empty"), _) => None,
-            (Some("bytes"), Value::Text(text)) => hex::decode(text).ok().map(model::Value::BytesValue),
+            (Some("bytes"), Value::Text(text)) => {
+                hex::decode(text.as_bytes()).ok().map(model::Value::BytesValue)
+            }
             (Some("double"), Value::Text(text)) => text.parse().ok().map(model::Value::DoubleValue),
             (Some("json"), Value::Text(text)) => {
                 budget::reset();
