@@ -48,7 +48,7 @@ fn try_bind_again(
     new: &ServiceDescriptor,
     ty: &FunctionType,
     side: Side,
-) -> Result<Binding, cleave_protocol::InvalidInput> {
+) -> Result<Binding, InvalidInput> {
     let [old, new] = [old, new].map(|service| Current::new(service.clone(), &Rules::default(), side));
     let handler = &"shop".parse().expect("a valid name");
     let function = Function {
