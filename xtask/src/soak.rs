@@ -35,142 +35,112 @@ struct SoakTest {
     count: u32,
 }
 
-const POWER_CUTS: SoakTest = SoakTest {
-    name: "power-cuts",
-    binary: &["--package", "cleave-broker", "--lib"],
-    test: "queue::sqlite::tests::power_cuts::",
-    variable: "CLEAVE_POWER_CUTS",
-    count: 30_000,
-};
-
-const KILLS: SoakTest = SoakTest {
-    name: "kills",
-    binary: INTEGRATION,
-    test: "queue_faults::killed_processes",
-    variable: "CLEAVE_KILLS",
-    count: 200,
-};
-
-const SERVERS: SoakTest = SoakTest {
-    name: "servers",
-    binary: &["--package", "cleave-queue-engines", "--test", "faults"],
-    test: "keeps_its_promises",
-    variable: "CLEAVE_FAULT_ROUNDS",
-    count: 50,
-};
-
-const NATS: SoakTest = SoakTest {
-    name: "nats",
-    binary: &["--package", "cleave-queue-engines", "--test", "nats"],
-    test: "cluster::",
-    variable: "CLEAVE_NATS_FREEZES",
-    count: 6,
-};
-
-const ZOOKEEPER: SoakTest = SoakTest {
-    name: "zookeeper",
-    binary: &["--package", "cleave-queue-engines", "--test", "zookeeper"],
-    test: "ensemble::",
-    variable: "CLEAVE_ZOOKEEPER_ROUNDS",
-    count: 5,
-};
-
-const MACHINES: SoakTest = SoakTest {
-    name: "machines",
-    binary: INTEGRATION,
-    test: "cluster::failures::",
-    variable: "CLEAVE_MACHINE_FAILURES",
-    count: 50,
-};
-
-const FAILOVERS: SoakTest = SoakTest {
-    name: "failovers",
-    binary: INTEGRATION,
-    test: "failover::failing_home_nodes",
-    variable: "CLEAVE_FAILOVERS",
-    count: 50,
-};
-
-const BACKUPS: SoakTest = SoakTest {
-    name: "backups",
-    binary: INTEGRATION,
-    test: "backup::backups_under_load",
-    variable: "CLEAVE_BACKUPS",
-    count: 20,
-};
-
-const OPERATORS: SoakTest = SoakTest {
-    name: "operators",
-    binary: INTEGRATION,
-    test: "queue_operator::",
-    variable: "CLEAVE_OPERATORS",
-    count: 20,
-};
-
-const QUERIES: SoakTest = SoakTest {
-    name: "queries",
-    binary: INTEGRATION,
-    test: "query_reports::comparison",
-    variable: "CLEAVE_COMPARISONS",
-    count: 3,
-};
-
-const VERDICTS: SoakTest = SoakTest {
-    name: "verdicts",
-    binary: INTEGRATION,
-    test: "split::equal_placements",
-    variable: "CLEAVE_COMPARISONS",
-    count: 20,
-};
-
-const WEBSOCKETS: SoakTest = SoakTest {
-    name: "websockets",
-    binary: INTEGRATION,
-    test: "websocket::moves::idle_connections",
-    variable: "CLEAVE_WEBSOCKETS",
-    count: 4_000,
-};
-
-const STORMS: SoakTest = SoakTest {
-    name: "storms",
-    binary: INTEGRATION,
-    test: "examples::retry_storm::",
-    variable: "CLEAVE_STORMS",
-    count: 1,
-};
-
-const LABS: SoakTest = SoakTest {
-    name: "labs",
-    binary: INTEGRATION,
-    test: "every_lab_is_completed",
-    variable: "CLEAVE_LAB_ROUNDS",
-    count: 1,
-};
-
-const TUTORIAL: SoakTest = SoakTest {
-    name: "tutorial",
-    binary: &["--test", "manual"],
-    test: "tutorial_ends",
-    variable: "CLEAVE_TUTORIALS",
-    count: 1,
-};
-
-const TESTS: [&SoakTest; 15] = [
-    &POWER_CUTS,
-    &KILLS,
-    &SERVERS,
-    &NATS,
-    &ZOOKEEPER,
-    &MACHINES,
-    &FAILOVERS,
-    &BACKUPS,
-    &OPERATORS,
-    &QUERIES,
-    &VERDICTS,
-    &WEBSOCKETS,
-    &STORMS,
-    &LABS,
-    &TUTORIAL,
+const TESTS: [SoakTest; 15] = [
+    SoakTest {
+        name: "power-cuts",
+        binary: &["--package", "cleave-broker", "--lib"],
+        test: "queue::sqlite::tests::power_cuts::",
+        variable: "CLEAVE_POWER_CUTS",
+        count: 30_000,
+    },
+    SoakTest {
+        name: "kills",
+        binary: INTEGRATION,
+        test: "queue_faults::killed_processes",
+        variable: "CLEAVE_KILLS",
+        count: 200,
+    },
+    SoakTest {
+        name: "servers",
+        binary: &["--package", "cleave-queue-engines", "--test", "faults"],
+        test: "keeps_its_promises",
+        variable: "CLEAVE_FAULT_ROUNDS",
+        count: 50,
+    },
+    SoakTest {
+        name: "nats",
+        binary: &["--package", "cleave-queue-engines", "--test", "nats"],
+        test: "cluster::",
+        variable: "CLEAVE_NATS_FREEZES",
+        count: 6,
+    },
+    SoakTest {
+        name: "zookeeper",
+        binary: &["--package", "cleave-queue-engines", "--test", "zookeeper"],
+        test: "ensemble::",
+        variable: "CLEAVE_ZOOKEEPER_ROUNDS",
+        count: 5,
+    },
+    SoakTest {
+        name: "machines",
+        binary: INTEGRATION,
+        test: "cluster::failures::",
+        variable: "CLEAVE_MACHINE_FAILURES",
+        count: 50,
+    },
+    SoakTest {
+        name: "failovers",
+        binary: INTEGRATION,
+        test: "failover::failing_home_nodes",
+        variable: "CLEAVE_FAILOVERS",
+        count: 50,
+    },
+    SoakTest {
+        name: "backups",
+        binary: INTEGRATION,
+        test: "backup::backups_under_load",
+        variable: "CLEAVE_BACKUPS",
+        count: 20,
+    },
+    SoakTest {
+        name: "operators",
+        binary: INTEGRATION,
+        test: "queue_operator::",
+        variable: "CLEAVE_OPERATORS",
+        count: 20,
+    },
+    SoakTest {
+        name: "queries",
+        binary: INTEGRATION,
+        test: "query_reports::comparison",
+        variable: "CLEAVE_COMPARISONS",
+        count: 3,
+    },
+    SoakTest {
+        name: "verdicts",
+        binary: INTEGRATION,
+        test: "split::equal_placements",
+        variable: "CLEAVE_COMPARISONS",
+        count: 20,
+    },
+    SoakTest {
+        name: "websockets",
+        binary: INTEGRATION,
+        test: "websocket::moves::idle_connections",
+        variable: "CLEAVE_WEBSOCKETS",
+        count: 4_000,
+    },
+    SoakTest {
+        name: "storms",
+        binary: INTEGRATION,
+        test: "examples::retry_storm::",
+        variable: "CLEAVE_STORMS",
+        count: 1,
+    },
+    SoakTest {
+        name: "labs",
+        binary: INTEGRATION,
+        test: "every_lab_is_completed",
+        variable: "CLEAVE_LAB_ROUNDS",
+        count: 1,
+    },
+    SoakTest {
+        name: "tutorial",
+        binary: &["--test", "manual"],
+        test: "tutorial_ends",
+        variable: "CLEAVE_TUTORIALS",
+        count: 1,
+    },
 ];
 
 /// Options of `cargo xtask soak`.
@@ -224,8 +194,8 @@ pub struct Options {
 
 pub fn run(project: &Project, options: &Options) -> Result<()> {
     server::check_c_compiler()?;
-    let is_chosen = |test: &&SoakTest| options.name.as_ref().is_none_or(|name| name == test.name);
-    let tests: Vec<&SoakTest> = TESTS.into_iter().filter(is_chosen).collect();
+    let is_chosen = |test: &SoakTest| options.name.as_ref().is_none_or(|name| name == test.name);
+    let tests: Vec<SoakTest> = TESTS.into_iter().filter(is_chosen).collect();
     let mut steps = Progress::open_ended();
     let mut needs = Needs::default();
     needs.unmet.insert(SOAK.to_owned(), None);
