@@ -3,7 +3,7 @@
 //! No program reads standard input, so none can wait for input that never comes. Errors contain the command line.
 //! Programs inherit the environment without the variables that `cargo run` set for this program.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
@@ -115,6 +115,13 @@ pub fn on_path(name: &str) -> Option<PathBuf> {
     std::env::split_paths(&path)
         .map(|directory| directory.join(name))
         .find(|file| is_executable(file))
+}
+
+/// Returns PATH with this folder in front.
+pub fn path_with(folder: PathBuf) -> Result<OsString> {
+    let inherited = std::env::var_os("PATH").unwrap_or_default();
+    let folders = [folder].into_iter().chain(std::env::split_paths(&inherited));
+    Ok(std::env::join_paths(folders)?)
 }
 
 fn is_executable(file: &Path) -> bool {

@@ -151,23 +151,21 @@ pub fn pack(project: &Project, binary: &Path) -> Result<PathBuf> {
 
 fn report(project: &Project, folder: &Path, names: &[String], binary: &Binary) -> Result<()> {
     for name in names {
-        let file = folder.join(name);
-        print_detail(&format!(
-            "{}  {}",
-            project.relative(&file),
-            size(file_bytes(&file)?)
-        ));
+        print_file(project, &folder.join(name))?;
     }
     let Requirements { machine, glibc, .. } = &binary.requirements;
     print_detail(&format!(
         "for Linux on {machine} with glibc {glibc} or newer; the binary size is {}",
-        size(file_bytes(&binary.path)?)
+        size(fs::metadata(&binary.path)?.len())
     ));
     Ok(())
 }
 
-fn file_bytes(file: &Path) -> Result<u64> {
-    Ok(fs::metadata(file)?.len())
+/// Prints the path and the size of a result.
+pub fn print_file(project: &Project, file: &Path) -> Result<()> {
+    let bytes = fs::metadata(file)?.len();
+    print_detail(&format!("{}  {}", project.relative(file), size(bytes)));
+    Ok(())
 }
 
 fn content(project: &Project, stage: &Tree, binary: &Path) -> Result<Content> {
@@ -256,11 +254,12 @@ fn add_common_files(tree: &Tree, layout: &Layout, project: &Project, content: &C
         tree.add(&format!("{prefix}share/{path}"), script)?;
     }
     for unit in ["cleave.service", "cleave-machine.service"] {
-        let text =
-            read(&project.root.join("packaging").join(unit))?.replace(DEBIAN.installed, layout.installed);
+        let text = project
+            .read(&format!("packaging/{unit}"))?
+            .replace(DEBIAN.installed, layout.installed);
         tree.add(&format!("{prefix}lib/systemd/system/{unit}"), text)?;
     }
-    let keys = read(&project.root.join("examples/cleave.toml"))?;
+    let keys = project.read("examples/cleave.toml")?;
     tree.add(&format!("{prefix}share/doc/cleave/examples/cleave.toml"), keys)?;
     add_third_party_licenses(tree, layout, project, content)
 }
@@ -299,7 +298,7 @@ fn add_third_party_licenses(
 /// Adds the licences of Cleave to a folder.
 fn add_own_licenses(tree: &Tree, folder: &str, project: &Project) -> Result<()> {
     for license in ["LICENSE-MIT", "LICENSE-APACHE"] {
-        tree.add(&format!("{folder}/{license}"), read(&project.root.join(license))?)?;
+        tree.add(&format!("{folder}/{license}"), project.read(license)?)?;
     }
     Ok(())
 }
@@ -313,14 +312,15 @@ fn archive(project: &Project, stage: &Tree, content: &Content, folder: &Path) ->
         binary: Binary { requirements, .. },
         ..
     } = content;
-    let readme = read(&project.root.join("packaging/README.md"))?
+    let readme = project
+        .read("packaging/README.md")?
         .replace("VERSION", version)
         .replace("MACHINE", requirements.machine)
         .replace("GLIBC", &requirements.glibc.to_string());
     tree.add("README.md", readme)?;
     tree.add(
         "share/doc/cleave/cleave.toml",
-        read(&project.root.join("packaging/cleave.toml"))?,
+        project.read("packaging/cleave.toml")?,
     )?;
     add_own_licenses(&tree, "share/doc/cleave", project)?;
     let name = format!("cleave-{version}-{}-linux", requirements.machine);
@@ -336,20 +336,14 @@ fn archive(project: &Project, stage: &Tree, content: &Content, folder: &Path) ->
 fn debian(project: &Project, stage: &Tree, content: &Content, folder: &Path) -> Result<String> {
     let tree = Tree::new(stage.root.join("debian"))?;
     add_common_files(&tree, &DEBIAN, project, content)?;
-    let own = project.root.join("packaging/debian");
-    tree.add(
-        "etc/cleave/cleave.toml",
-        read(&project.root.join("packaging/cleave.toml"))?,
-    )?;
+    let own = |name: &str| project.read(&format!("packaging/debian/{name}"));
+    tree.add("etc/cleave/cleave.toml", project.read("packaging/cleave.toml")?)?;
     let documentation = "usr/share/doc/cleave";
-    tree.add(
-        &format!("{documentation}/README.Debian"),
-        read(&own.join("README.Debian"))?,
-    )?;
-    let license = read(&project.root.join("LICENSE-MIT"))?;
-    let copyright = format!("{}{}", read(&own.join("copyright"))?, as_field(&license));
+    tree.add(&format!("{documentation}/README.Debian"), own("README.Debian")?)?;
+    let license = project.read("LICENSE-MIT")?;
+    let copyright = format!("{}{}", own("copyright")?, as_field(&license));
     tree.add(&format!("{documentation}/copyright"), copyright)?;
-    let changes = read(&project.root.join("CHANGELOG.md"))?;
+    let changes = project.read("CHANGELOG.md")?;
     tree.add(&format!("{documentation}/changelog.gz"), gz(changes.as_bytes())?)?;
     let version = debian_package::version(&content.version);
     let changes = debian_changelog(&version, content.time)?;
@@ -360,7 +354,7 @@ fn debian(project: &Project, stage: &Tree, content: &Content, folder: &Path) -> 
 
     let control = Tree::new(stage.root.join("control"))?;
     for script in ["postinst", "prerm", "postrm"] {
-        control.add_program(script, read(&own.join(script))?)?;
+        control.add_program(script, own(script)?)?;
     }
     let requirements = &content.binary.requirements;
     let package = debian_package::pack(&tree, &control, &version, requirements, content.time)?;
@@ -390,10 +384,6 @@ fn as_field(text: &str) -> String {
         },
     );
     lines.collect()
-}
-
-fn read(path: &Path) -> Result<String> {
-    fs::read_to_string(path).with_context(|| format!("read {}", path.display()))
 }
 
 #[cfg(test)]

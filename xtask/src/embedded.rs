@@ -10,14 +10,14 @@ mod sources;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use crate::format::size;
 use anyhow::{Context, Result};
 
 use crate::guests::{self, Guest, GuestKind};
 use crate::progress::print_detail;
-use crate::project::{Project, write_if_changed};
+use crate::project::{Project, paths_in, read, write_if_changed};
 
 /// An embedded part of the product.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,13 +86,11 @@ pub fn store(project: &Project, part: Part, guests: &[Guest]) -> Result<()> {
     fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
     let mut bytes = 0;
     for guest in guests {
-        let component =
-            fs::read(&guest.component).with_context(|| format!("read {}", guest.component.display()))?;
-        let compressed = compress(&component)?;
+        let compressed = compress(&read(&guest.component)?)?;
         bytes += compressed.len();
         write_if_changed(&folder.join(file_name(&guest.name)), &compressed)?;
     }
-    for path in files(&folder)? {
+    for path in paths_in(&folder)? {
         if !guests.iter().any(|guest| path.ends_with(file_name(&guest.name))) {
             fs::remove_file(&path).with_context(|| format!("remove {}", path.display()))?;
         }
@@ -105,8 +103,8 @@ pub fn store(project: &Project, part: Part, guests: &[Guest]) -> Result<()> {
 pub fn unpack(project: &Project, part: Part, kind: GuestKind) -> Result<Vec<Guest>> {
     let to = guests::folder(project, kind);
     let mut guests = Vec::new();
-    for path in files(&folder(project, part))? {
-        let compressed = fs::read(&path).with_context(|| format!("read {}", path.display()))?;
+    for path in paths_in(&folder(project, part))? {
+        let compressed = read(&path)?;
         let mut bytes = Vec::new();
         brotli::BrotliDecompress(&mut compressed.as_slice(), &mut bytes)
             .with_context(|| format!("decompress {}", path.display()))?;
@@ -133,18 +131,6 @@ pub fn unpack(project: &Project, part: Part, kind: GuestKind) -> Result<Vec<Gues
 
 fn file_name(handler: &str) -> String {
     format!("{handler}.wasm{BROTLI}")
-}
-
-/// Returns the files of a folder, sorted.
-fn files(folder: &Path) -> Result<Vec<PathBuf>> {
-    let entries = folder
-        .read_dir()
-        .with_context(|| format!("read {}", folder.display()))?;
-    let mut paths = entries
-        .map(|entry| Ok(entry?.path()))
-        .collect::<Result<Vec<_>>>()?;
-    paths.sort();
-    Ok(paths)
 }
 
 fn compress(bytes: &[u8]) -> Result<Vec<u8>> {

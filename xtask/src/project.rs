@@ -1,4 +1,4 @@
-//! Paths of the repository, the target directory and the packages.
+//! Paths of the repository, the target directory and the packages, and access to their files.
 //!
 //! All paths are absolute, so commands may run in any directory. `CARGO_TARGET_DIR` is respected.
 
@@ -94,14 +94,20 @@ impl Project {
         path.strip_prefix(&self.root).unwrap_or(path).display()
     }
 
+    /// Reads a text file of the repository.
+    pub fn read(&self, path: &str) -> Result<String> {
+        read_text(&self.root.join(path))
+    }
+
+    /// Returns the output of `cargo metadata` with this option.
+    pub fn metadata(&self, option: &str) -> Result<Value> {
+        let text = command::capture_stdout(self.cargo().args(["metadata", option, "--format-version", "1"]))?;
+        serde_json::from_str(&text).context("parse the output of `cargo metadata`")
+    }
+
     /// Returns the workspace's packages by name.
     pub fn packages(&self) -> Result<Vec<Package>> {
-        let text =
-            command::capture_stdout(
-                self.cargo()
-                    .args(["metadata", "--no-deps", "--format-version", "1"]),
-            )?;
-        let metadata: Value = serde_json::from_str(&text).context("parse the output of `cargo metadata`")?;
+        let metadata = self.metadata("--no-deps")?;
         let listed = metadata["packages"]
             .as_array()
             .context("find packages in the output of `cargo metadata`")?;
@@ -141,6 +147,22 @@ impl Project {
                 .map(|name| name.replace('-', "_")),
         })
     }
+}
+
+pub fn read(path: &Path) -> Result<Vec<u8>> {
+    std::fs::read(path).with_context(|| format!("read {}", path.display()))
+}
+
+pub fn read_text(path: &Path) -> Result<String> {
+    std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))
+}
+
+/// Returns the paths of a folder's entries, sorted.
+pub fn paths_in(folder: &Path) -> Result<Vec<PathBuf>> {
+    let entries = std::fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))?;
+    let mut paths: Vec<PathBuf> = entries.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;
+    paths.sort();
+    Ok(paths)
 }
 
 /// Creates a folder, and removes what an earlier run has left in it.

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::dist::image::ImageBase;
 use crate::progress::{Progress, print_detail};
-use crate::project::{Project, empty_folder};
+use crate::project::{Project, empty_folder, paths_in};
 use crate::server::{self, CompactOptions};
 use crate::{command, dist, needs, train};
 
@@ -52,7 +52,7 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
 
     steps.run("Try the wheel", || try_wheel(&wheel_in(&packages)?))?;
     steps.run("Collect the files", || {
-        let mut files = files_in(&packages)?;
+        let mut files = paths_in(&packages)?;
         files.retain(|file| is_published(&name_of(file), std::env::consts::ARCH));
         for file in files.iter().chain([&image]) {
             let copy = folder.join(name_of(file));
@@ -148,13 +148,8 @@ fn check_report(report: &Value) -> Result<()> {
 
 fn wheel_in(folder: &Path) -> Result<PathBuf> {
     let is_wheel = |file: &PathBuf| file.extension().is_some_and(|ending| ending == "whl");
-    let wheel = files_in(folder)?.into_iter().find(is_wheel);
+    let wheel = paths_in(folder)?.into_iter().find(is_wheel);
     wheel.with_context(|| format!("{} has no wheel", folder.display()))
-}
-
-fn files_in(folder: &Path) -> Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))?;
-    entries.map(|entry| Ok(entry?.path())).collect()
 }
 
 fn name_of(file: &Path) -> String {

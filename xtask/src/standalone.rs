@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 
 use crate::command;
 use crate::progress::print_detail;
-use crate::project::{Project, empty_folder, write_if_changed};
+use crate::project::{Project, empty_folder, read, write_if_changed};
 use crate::wasm_std::{TARGET, WasmStd};
 
 const MANUAL: &str = "docs/handlers/rust.md";
@@ -48,7 +48,7 @@ pub fn build(project: &Project, wasm_std: &WasmStd) -> Result<()> {
         .join("wasm")
         .join(TARGET)
         .join("release/greeter.wasm");
-    let module = std::fs::read(&built).with_context(|| format!("read {}", built.display()))?;
+    let module = read(&built)?;
     let to = project.components_dir().join("standalone/greeter.wasm");
     write_if_changed(&to, &module)?;
     print_detail(&format!("{}", project.relative(&to)));

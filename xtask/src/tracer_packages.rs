@@ -6,8 +6,8 @@
 //! | `venv` | `server/tracers/tests/requirements.txt`, for the system's Python |
 //! | `node_modules` | `server/tracers/tests/package.json`, for the recent Node.js |
 
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
 
 use anyhow::{Context, Result};
 
@@ -90,12 +90,7 @@ fn install_for_python(folder: &Path, requirements: &Path) -> Result<()> {
 
 fn install_for_node(folder: &Path) -> Result<()> {
     let runtimes = folder.join("runtimes");
-    let inherited = env::var_os("PATH").unwrap_or_default();
-    let path = env::join_paths(
-        [runtimes.join("bin")]
-            .into_iter()
-            .chain(env::split_paths(&inherited)),
-    )?;
+    let path = command::path_with(runtimes.join("bin"))?;
 
     let mut npm = command::program(runtimes.join("bin/npm"));
     npm.args([

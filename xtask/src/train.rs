@@ -9,11 +9,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::command;
-use crate::format::size;
-use crate::progress::{Progress, print_detail};
+use crate::progress::Progress;
 use crate::project::Project;
-use crate::server;
+use crate::{command, dist, server};
 
 /// Details for `cargo xtask train --help`.
 pub const HELP: &str = "\
@@ -52,8 +50,7 @@ pub fn run(project: &Project) -> Result<()> {
         // With counts of zero, the compiler would optimize for size whatever the shop does not use.
         merge.args(["merge", "--sparse", "--output"]);
         command::run(merge.arg(&profile).arg(&counts))?;
-        let bytes = fs::metadata(&profile)?.len();
-        print_detail(&format!("{}  {}", project.relative(&profile), size(bytes)));
+        dist::print_file(project, &profile)?;
         fs::remove_dir_all(&counts).with_context(|| format!("remove {}", counts.display()))
     })
 }

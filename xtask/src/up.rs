@@ -15,7 +15,7 @@ use clap::Args;
 use crate::embedded::{self, Part};
 use crate::guests::{Guest, GuestKind};
 use crate::progress::{Progress, format_duration, print_detail};
-use crate::project::{Project, write_if_changed};
+use crate::project::{Project, read, write_if_changed};
 use crate::{build, command, server};
 
 /// Options of `cargo xtask up`.
@@ -165,7 +165,7 @@ fn copy(project: &Project, guests: &[Guest], folder: &Path) -> Result<()> {
 }
 
 fn copy_one(from: &Path, to: &Path) -> Result<CopyOutcome> {
-    let built = fs::read(from).with_context(|| format!("read {}", from.display()))?;
+    let built = read(from)?;
     let outcome = match fs::read(to) {
         Err(_) => CopyOutcome::New,
         Ok(present) if present == built => CopyOutcome::Same,

@@ -49,12 +49,7 @@ impl WasmStd {
                 .with_context(|| format!("`rustup target add {TARGET}` failed, and so did conda-forge"))?;
         }
 
-        let inherited = env::var_os("PATH").unwrap_or_default();
-        let path = env::join_paths(
-            [folder.join("bin")]
-                .into_iter()
-                .chain(env::split_paths(&inherited)),
-        )?;
+        let path = command::path_with(folder.join("bin"))?;
         Ok(Self { path: Some(path) })
     }
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use serde_json::Value;
 
 use crate::command;
@@ -42,14 +42,7 @@ pub fn compiled_in(project: &Project, machine: &str) -> Result<Vec<Dependency>> 
     let mut names = tree(project, &[PRODUCT], &native)?;
     names.extend(tree(project, &[web_ui::PACKAGE], TARGET)?);
     names.extend(tree(project, &components, TARGET)?);
-    let metadata =
-        command::capture_stdout(
-            project
-                .cargo()
-                .args(["metadata", "--locked", "--format-version", "1"]),
-        )?;
-    let metadata: Value = serde_json::from_str(&metadata).context("parse the output of `cargo metadata`")?;
-    let known = third_party(&metadata);
+    let known = third_party(&project.metadata("--locked")?);
     Ok(names.iter().filter_map(|name| known.get(name).cloned()).collect())
 }
 

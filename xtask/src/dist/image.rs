@@ -17,7 +17,7 @@ use self::archive::Image;
 use self::base_packages::BasePackages;
 use super::tree::Tree;
 use super::{Content, DEBIAN, add_own_licenses, add_third_party_licenses, check_requirements, content};
-use crate::progress::{Progress, print_detail};
+use crate::progress::Progress;
 use crate::project::Project;
 use crate::server;
 
@@ -88,19 +88,9 @@ impl ImageBase {
         folder.add(&name, image.pack(&files, &archive)?)?;
         fs::remove_dir_all(&stage.root).context("remove the stage of the image")?;
         let file = folder.root.join(name);
-        report(project, &file)?;
+        super::print_file(project, &file)?;
         Ok(file)
     }
-}
-
-fn report(project: &Project, file: &Path) -> Result<()> {
-    let bytes = super::file_bytes(file)?;
-    print_detail(&format!(
-        "{}  {}",
-        project.relative(file),
-        crate::format::size(bytes)
-    ));
-    Ok(())
 }
 
 /// Returns the files of the image.

@@ -12,6 +12,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 
 use super::dependencies::Dependency;
+use crate::project::read_text;
 
 /// Beginnings of the names of licence and notice files.
 const NOTICES: [&str; 7] = [
@@ -114,10 +115,7 @@ impl Licenses {
 impl StandardTexts {
     /// Reads the texts in `packaging/licenses` and the two licences of this project.
     pub fn read(root: &Path) -> Result<Self> {
-        let read = |path: &str| {
-            let path = root.join(path);
-            fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))
-        };
+        let read = |path: &str| read_text(&root.join(path));
         let mit = read("LICENSE-MIT")?;
         let apache = read("LICENSE-APACHE")?;
         let exception = read("packaging/licenses/LLVM-exception.txt")?;

@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use super::tree::Tree;
-use super::{Content, DESCRIPTION, LICENSE, REGISTRY_NAME, SUMMARY, add_licenses, add_own_licenses, read};
+use super::{Content, DESCRIPTION, LICENSE, REGISTRY_NAME, SUMMARY, add_licenses, add_own_licenses};
 use crate::command;
 use crate::project::Project;
 
@@ -30,7 +30,7 @@ pub(super) fn pack_launcher(
     folder: &Path,
 ) -> Result<String> {
     let tree = Tree::new(stage.root.join("npm-launcher"))?;
-    tree.add_program("bin/cleave", read(&project.root.join("packaging/npm/cleave"))?)?;
+    tree.add_program("bin/cleave", project.read("packaging/npm/cleave")?)?;
     tree.add("README.md", DESCRIPTION)?;
     add_own_licenses(&tree, "licenses", project)?;
 

@@ -4,13 +4,13 @@
 //! files and dependencies of the server alone do not change it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use toml::{Table, Value};
 
 use super::Part;
+use crate::project::{paths_in, read, read_text};
 
 impl Part {
     /// Returns the packages that are compiled for this part. Handler packages have the names of their folders.
@@ -24,16 +24,11 @@ impl Part {
             }
             Self::Ui => return Ok(vec!["cleave-web-ui".to_owned(), "cleave-ui-bundler".to_owned()]),
         }
-        let folder = root.join("handlers");
-        let entries = folder
-            .read_dir()
-            .with_context(|| format!("read {}", folder.display()))?;
-        let names: Vec<String> = entries
-            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
-            .collect::<Result<_>>()?;
+        let handlers = paths_in(&root.join("handlers"))?;
+        let names = handlers.iter().filter_map(|path| path.file_name()?.to_str());
         Ok(names
-            .into_iter()
-            .filter(|name| !EXCLUDED_DIRS.contains(&name.as_str()))
+            .filter(|name| !EXCLUDED_DIRS.contains(name))
+            .map(str::to_owned)
             .collect())
     }
 
@@ -116,7 +111,7 @@ fn settings(profile: &Value, packages: &BTreeSet<Id>) -> Value {
 }
 
 fn table(path: &Path) -> Result<Table> {
-    let text = fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
+    let text = read_text(path)?;
     text.parse()
         .with_context(|| format!("read {} as TOML", path.display()))
 }
@@ -135,18 +130,14 @@ fn add(hasher: &mut blake3::Hasher, root: &Path, path: &Path) -> Result<()> {
         if EXCLUDED_DIRS.contains(&name.as_ref()) || name.ends_with("_tests") {
             return Ok(());
         }
-        let mut entries = path
-            .read_dir()
-            .with_context(|| format!("read {}", path.display()))?
-            .map(|entry| Ok(entry?.path()))
-            .collect::<Result<Vec<_>>>()?;
-        entries.sort();
-        return entries.iter().try_for_each(|entry| add(hasher, root, entry));
+        return paths_in(path)?
+            .iter()
+            .try_for_each(|entry| add(hasher, root, entry));
     }
     if name.ends_with(".md") || name == "tests.rs" || name.ends_with("_tests.rs") {
         return Ok(());
     }
-    let bytes = fs::read(path).with_context(|| format!("read {}", path.display()))?;
+    let bytes = read(path)?;
     hasher.update(format!("{} {}\n", relative.display(), bytes.len()).as_bytes());
     hasher.update(&bytes);
     Ok(())
@@ -203,6 +194,8 @@ impl<'a> Lockfile<'a> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     const LOCK: &str = r#"

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::command::{self, ChildGuard};
+use crate::project::read_text;
 
 /// Maximum time without a line of output, as during an installation.
 const SILENCE_MAX: Duration = Duration::from_secs(600);
@@ -61,7 +62,7 @@ impl DevCommand {
     /// Changes the greeting in a file. Returns the time until the new version serves.
     pub(super) fn measure_edit(mut self, file: &Path) -> Result<Duration> {
         let first = self.next_version()?;
-        let text = fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
+        let text = read_text(file)?;
         ensure!(
             text.contains("Hello"),
             "{} has no greeting to change",

@@ -68,11 +68,6 @@ const fn application(template: Sample, import: &'static str, packages: &'static 
 
 /// The frameworks Hono and Flask are in the templates. This one also calls a handler of the shop.
 const ITTY_ROUTER: Sample = Sample {
-    name: "itty-router",
-    language: "js",
-    is_http: true,
-    is_websocket: false,
-    import: SHOP_IMPORT,
     packages: &["itty-router@5"],
     changes: &[
         // The test of the template calls a function of Hono.
@@ -89,7 +84,7 @@ const ITTY_ROUTER: Sample = Sample {
              }\n",
         ),
     ],
-    is_application: false,
+    ..sample("itty-router", "js", true)
 };
 
 pub(super) static SAMPLES: [Sample; 23] = [

@@ -13,6 +13,7 @@ use crate::command;
 use crate::debian;
 use crate::dist::binary::LIBRARIES;
 use crate::dist::tree::Tree;
+use crate::project::read;
 
 /// The packages of all [`LIBRARIES`], and the certificates of public authorities.
 const PACKAGES: [&str; 3] = ["libc6", "libgcc-s1", "ca-certificates"];
@@ -119,8 +120,4 @@ impl BasePackages {
         ensure!(!text.is_empty(), "{} is empty", folder.display());
         Ok(text)
     }
-}
-
-fn read(path: &Path) -> Result<Vec<u8>> {
-    fs::read(path).with_context(|| format!("read {}", path.display()))
 }
