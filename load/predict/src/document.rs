@@ -142,26 +142,16 @@ fn bars(prediction: &Prediction) -> Vec<BarGroup> {
     let group = |row: &PredictedOperation| {
         let now = row.current_ns?.p50 as f64;
         let change = row.change_ns?;
-        let bar = |label: &str, ns, change| Bar {
-            label: label.to_owned(),
-            ns,
-            change,
-            ..Bar::default()
-        };
         let predicted = Bar {
+            change: change.to_string(),
             interval_ns: Some((now + change.low as f64, now + change.high as f64)),
-            ..bar("estimate", now + change.middle() as f64, change.to_string())
+            ..Bar::new("estimate", now + change.middle() as f64)
         };
-        let measured = row.measured_ns.map(|measured| {
-            bar(
-                "measured",
-                measured.p50 as f64,
-                ChangeRange::exact(measured.p50 as i64 - now as i64).to_string(),
-            )
+        let measured = row.measured_ns.map(|measured| Bar {
+            change: ChangeRange::exact(measured.p50 as i64 - now as i64).to_string(),
+            ..Bar::new("measured", measured.p50 as f64)
         });
-        let bars = [bar("now", now, String::new()), predicted]
-            .into_iter()
-            .chain(measured);
+        let bars = [Bar::new("now", now), predicted].into_iter().chain(measured);
         Some(BarGroup {
             label: row.name.clone(),
             bars: bars.collect(),

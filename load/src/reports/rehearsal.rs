@@ -423,19 +423,13 @@ impl RehearsalReport {
 }
 
 fn bars(ComparedOperation { name, metric, .. }: &ComparedOperation) -> BarGroup {
-    let together = Bar {
-        label: TOGETHER.to_owned(),
-        ns: metric.base,
-        ..Bar::default()
-    };
+    let together = Bar::new(TOGETHER, metric.base);
     let split = Bar {
-        label: SPLIT.to_owned(),
-        ns: metric.other,
         change: answers::change(metric),
         interval_ns: metric
             .interval
             .map(|(low, high)| (metric.base + low, metric.base + high)),
-        parts: Vec::new(),
+        ..Bar::new(SPLIT, metric.other)
     };
     BarGroup {
         label: name.clone(),

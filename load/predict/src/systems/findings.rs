@@ -193,25 +193,15 @@ impl Findings {
 
     /// Returns the loops, the one with the most calls first.
     pub(super) fn loops(&self, names: &Names) -> Vec<CallLoop> {
-        let mut loops = Vec::from_iter(self.loops.iter().map(
-            |(
-                Callee { ends, label, .. },
-                Loops {
-                    count,
-                    calls,
-                    location,
-                    example,
-                },
-            )| CallLoop {
-                caller: names.text(ends.caller).to_owned(),
-                callee: names.text(ends.callee).to_owned(),
-                operation: names.text(*label).to_owned(),
-                repeats: *calls as f64 / *count as f64,
-                count: *count,
-                location: location.map(|location| names.text(location).to_owned()),
-                example: Some(*example),
-            },
-        ));
+        let mut loops = Vec::from_iter(self.loops.iter().map(|(callee, loops)| CallLoop {
+            caller: names.text(callee.ends.caller).to_owned(),
+            callee: names.text(callee.ends.callee).to_owned(),
+            operation: names.text(callee.label).to_owned(),
+            repeats: loops.calls as f64 / loops.count as f64,
+            count: loops.count,
+            location: loops.location.map(|location| names.text(location).to_owned()),
+            example: Some(loops.example),
+        }));
 
         // Pools and drivers have spans of their own for each statement.
         let is_control = |label: &str| {

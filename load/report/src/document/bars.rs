@@ -34,6 +34,16 @@ pub struct Bar {
     pub parts: Vec<BarPart>,
 }
 
+impl Bar {
+    pub fn new(label: &str, ns: f64) -> Self {
+        Self {
+            label: label.to_owned(),
+            ns,
+            ..Self::default()
+        }
+    }
+}
+
 /// A part of the time that a bar adds. It can be negative.
 #[derive(Debug, Clone, PartialEq)]
 pub struct BarPart {

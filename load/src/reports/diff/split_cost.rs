@@ -117,20 +117,14 @@ impl CostChange {
             interval_ns,
             ..
         } = self.baseline;
-        let base = Bar {
-            label: self.base.clone(),
-            ns: base_ns,
-            ..Bar::default()
-        };
+        let base = Bar::new(&self.base, base_ns);
         let other = Bar {
-            label: self.other.clone(),
-            ns: other_ns,
             change: self
                 .baseline
                 .with_interval()
                 .unwrap_or_else(|| "not valid".to_owned()),
             interval_ns: interval_ns.map(|(low, high)| (base_ns + low, base_ns + high)),
-            parts: Vec::new(),
+            ..Bar::new(&self.other, other_ns)
         };
         BarGroup {
             label: format!("before: {}", self.operation),

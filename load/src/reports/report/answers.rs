@@ -149,11 +149,7 @@ fn compared_bars(report: &Report, operation: &str) -> Option<BarGroup> {
             None => median(base).zip(median(other))?,
         };
         if bars.is_empty() {
-            bars.push(Bar {
-                label: base.name.clone(),
-                ns: base_ns,
-                ..Bar::default()
-            });
+            bars.push(Bar::new(&base.name, base_ns));
         }
         bars.push(Bar {
             label: other.name.clone(),
@@ -183,11 +179,7 @@ fn percentile_bars(placement: &PlacementResult) -> Vec<BarGroup> {
             } else {
                 ("max", time.max)
             };
-            let bar = |(label, ns): (&str, u64)| Bar {
-                label: label.to_owned(),
-                ns: ns as f64,
-                ..Bar::default()
-            };
+            let bar = |(label, ns): (&str, u64)| Bar::new(label, ns as f64);
             Some(BarGroup {
                 label: operation.name.clone(),
                 bars: [("p50", time.p50), tail].map(bar).into(),
