@@ -11,7 +11,7 @@ use cleave_common::connector::{TlsClient, config_builder};
 use cleave_protocol::api::access::HOME_NAME;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
@@ -21,7 +21,7 @@ pub fn tls_client(authority: Option<[u8; 32]>) -> TlsClient {
     let builder = config_builder();
     let verifier = ServerVerifier {
         authority,
-        provider: Arc::clone(builder.crypto_provider()),
+        algorithms: builder.crypto_provider().signature_verification_algorithms,
         public: OnceLock::new(),
     };
     builder
@@ -35,7 +35,7 @@ pub fn tls_client(authority: Option<[u8; 32]>) -> TlsClient {
 struct ServerVerifier {
     /// BLAKE3 hash of the CA's certificate.
     authority: Option<[u8; 32]>,
-    provider: Arc<CryptoProvider>,
+    algorithms: WebPkiSupportedAlgorithms,
     /// The certificates that this machine trusts, also as authorities. They are read when they are needed.
     public: OnceLock<(Vec<CertificateDer<'static>>, RootCertStore)>,
 }
@@ -51,7 +51,7 @@ impl ServerVerifier {
         let mut roots = RootCertStore::empty();
         roots.add(authority.clone())?;
         let certificate = ParsedCertificate::try_from(certificate)?;
-        let algorithms = self.provider.signature_verification_algorithms.all;
+        let algorithms = self.algorithms.all;
         verify_server_cert_signed_by_trust_anchor(&certificate, &roots, &[], now, algorithms)?;
         let home = ServerName::try_from(HOME_NAME).expect("the constant is a DNS name");
         verify_server_name(&certificate, &home)?;
@@ -84,7 +84,7 @@ impl ServerCertVerifier for ServerVerifier {
         });
         let is_trusted = trusted.contains(end_entity);
         let parsed = ParsedCertificate::try_from(end_entity)?;
-        let algorithms = self.provider.signature_verification_algorithms.all;
+        let algorithms = self.algorithms.all;
         match verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms) {
             // The dates are checked before this.
             Err(error) if error.to_string().contains("CaUsedAsEndEntity") => {
@@ -109,12 +109,7 @@ impl ServerCertVerifier for ServerVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(
-            message,
-            cert,
-            dss,
-            &self.provider.signature_verification_algorithms,
-        )
+        verify_tls12_signature(message, cert, dss, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -123,18 +118,11 @@ impl ServerCertVerifier for ServerVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(
-            message,
-            cert,
-            dss,
-            &self.provider.signature_verification_algorithms,
-        )
+        verify_tls13_signature(message, cert, dss, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider
-            .signature_verification_algorithms
-            .supported_schemes()
+        self.algorithms.supported_schemes()
     }
 }
 
@@ -175,7 +163,9 @@ mod tests {
         roots.add(trusted.clone()).unwrap();
         let verifier = ServerVerifier {
             authority: None,
-            provider: Arc::clone(config_builder().crypto_provider()),
+            algorithms: config_builder()
+                .crypto_provider()
+                .signature_verification_algorithms,
             public: OnceLock::from((vec![trusted.clone()], roots)),
         };
         let verified =
