@@ -1,7 +1,6 @@
 //! `cleave canary`: runs a new version of a handler beside the stable one, compares them, and ends that either way.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use cleave_protocol::api::canaries::{
@@ -15,9 +14,6 @@ use super::error::{Error, usage};
 use super::handler::Selection;
 use super::output::{Table, duration, or_dash, prefixed};
 use super::{Remote, deploy};
-
-/// Time in which all machines must have compiled a component.
-const COMPILE_TIMEOUT: Duration = cleave_runtime::job::DURATION_MAX;
 
 /// The verbs of `cleave canary`.
 #[derive(Debug, Subcommand)]
@@ -98,7 +94,7 @@ pub(super) async fn run(command: &CanaryCommand) -> Result<(), Error> {
     };
     let client = selection.remote.client();
     let name = &selection.name;
-    let patient = client.waiting(COMPILE_TIMEOUT);
+    let patient = client.waiting(deploy::COMPILE_TIMEOUT);
     let canary = match command {
         CanaryCommand::Start(start) => {
             let endpoint = endpoints::START_CANARY.at(name).query(&start.settings()?);

@@ -23,7 +23,7 @@ use super::ls::warnings;
 use super::output::{eprint_line, list, prefixed, print, print_json};
 
 /// Time in which the node must have compiled a component.
-const COMPILE_TIMEOUT: Duration = cleave_runtime::job::DURATION_MAX;
+pub(super) const COMPILE_TIMEOUT: Duration = cleave_runtime::job::DURATION_MAX;
 
 /// Arguments of `cleave deploy`.
 #[derive(Debug, Args)]

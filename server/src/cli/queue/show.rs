@@ -4,7 +4,7 @@ use clap::Args;
 use cleave_common::clock::Clock;
 use cleave_common::text::escape;
 use cleave_protocol::QueueName;
-use cleave_protocol::api::queues::{Body, Message, MessageDetail, MessageState};
+use cleave_protocol::api::queues::{Body, Message, MessageDetail, MessageQuery, MessageState};
 use cleave_protocol::api::{Page, endpoints};
 use serde_json::Value;
 
@@ -71,13 +71,7 @@ pub(super) async fn show(args: &ShowArgs) -> Result<(), Error> {
         return show_message(&args.queue, id, &args.remote).await;
     }
     let query = args.filter.query(args.limit, args.before);
-    let list = endpoints::MESSAGES.at(&args.queue).query(&query);
-    let page = args
-        .remote
-        .client()
-        .waiting(super::selection::CHANGE_TIMEOUT)
-        .fetch(&list)
-        .await?;
+    let page = list(&args.queue, &query, &args.remote).await?;
     args.remote.print(&page, &messages(&page))
 }
 
@@ -85,19 +79,16 @@ pub(super) async fn peek(args: &PeekArgs) -> Result<(), Error> {
     if let Some(id) = args.id {
         return show_message(&args.queue, id, &args.remote).await;
     }
-    let list = endpoints::MESSAGES
-        .at(&args.queue)
-        .query(&args.filter.query(1, None));
-    let page = args
-        .remote
-        .client()
-        .waiting(super::selection::CHANGE_TIMEOUT)
-        .fetch(&list)
-        .await?;
+    let page = list(&args.queue, &args.filter.query(1, None), &args.remote).await?;
     match page.items.first() {
         Some(newest) => show_message(&args.queue, newest.id, &args.remote).await,
         None => Err(failed!("no message of {} matches", args.queue)),
     }
+}
+
+async fn list(queue: &QueueName, query: &MessageQuery, remote: &Remote) -> Result<Page<Message>, Error> {
+    let client = remote.client().waiting(super::selection::CHANGE_TIMEOUT);
+    Ok(client.fetch(&endpoints::MESSAGES.at(queue).query(query)).await?)
 }
 
 async fn show_message(queue: &QueueName, id: i64, remote: &Remote) -> Result<(), Error> {
