@@ -14,7 +14,7 @@ use cleave_protocol::api::edge_costs::{
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::span::Stages;
 use cleave_protocol::{
-    CallerStages, HandlerName, Span, SpanId, SpanKind, SpanStatus, Transport, TransportChoice, edge_name,
+    CallerStages, HandlerName, Span, SpanKind, SpanStatus, Transport, TransportChoice, edge_name,
 };
 
 use super::request_samples::RequestSample;
