@@ -79,7 +79,9 @@ impl Place {
             return true;
         };
         let is_unread_table = value.starts_with('{') && self.child(NAME).problem(TIME).is_none();
-        !(reason.starts_with("expected ") || is_unread_table || Some(reason) == self.problem(TIME))
+        // For a string, such a problem is about its format.
+        let is_unexpected = !value.starts_with('\'') && reason.starts_with("expected ");
+        !(is_unexpected || is_unread_table || Some(reason) == self.problem(TIME))
     }
 }
 
