@@ -9,7 +9,7 @@
     (import "KEY_VALUE" "[resource-drop]store" (func $drop (param i32)))
     (import "VARIABLES" "get" (func $variable (param i32 i32 i32)))
     (import "spin:redis/redis@3.0.0" "[static]connection.open" (func $connect (param i32 i32) (result i32)))
-    READ_KEYS
+    (;READ_KEYS;)
     (memory (export "memory") 128)
     (global $free (mut i32) (i32.const 65536))
     (global $store (mut i32) (i32.const 0))

@@ -79,13 +79,17 @@ pub(super) fn guest(generation: &Generation) -> Vec<u8> {
         format!("package {key_value} {{ {KEY_VALUE} }} package {variables} {{ {VARIABLES} }}")
     };
     let fill = |text: &str| {
-        text.replace("READ_KEYS", generation.read_keys)
+        text.replace("(;READ_KEYS;)", generation.read_keys)
             .replace("KEYS", generation.keys)
             .replace("KEY_VALUE", &key_value.replace('@', "/key-value@"))
             .replace("VARIABLES", &variables.replace('@', "/variables@"))
             .replace("FUNC", generation.func)
     };
-    let world = fill(&format!("{}{packages}", include_str!("guest.wit")));
+    let world = include_str!("guest.wit").replace(" func(", " FUNC(").replace(
+        "// The imports of the generation.",
+        "import KEY_VALUE; import VARIABLES;",
+    );
+    let world = fill(&format!("{world}{packages}"));
     componentize(
         &fill(include_str!("guest.wat")),
         wit_parser::Resolve::default(),

@@ -260,7 +260,7 @@ pub(super) fn caller_by_name(imports: &str) -> Vec<u8> {
 /// Returns an HTTP handler that executes these instructions. `http_guest.wat` has the functions that they can call.
 /// `imports` are added to its core module.
 pub(crate) fn http_guest(imports: &str, instructions: &str) -> Vec<u8> {
-    let text = include_str!("http_guest.wat").replace("BODY", instructions);
+    let text = include_str!("http_guest.wat").replace("(;BODY;)", instructions);
     encode(&text, imports, contracts(), include_str!("http_guest.wit"))
 }
 

@@ -74,4 +74,4 @@
     ;; Prints an exception as Python does.
     (func $print-exception (call $print (call $stderr) (i32.const 1040) (i32.const 88)))
 
-    (func (export "wasi:http/incoming-handler@0.2.12#handle") (param $request i32) (param $out i32) BODY))
+    (func (export "wasi:http/incoming-handler@0.2.12#handle") (param $request i32) (param $out i32) (;BODY;)))
