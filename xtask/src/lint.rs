@@ -57,6 +57,19 @@ const TIMED_OUT: i32 = 124;
 /// Start of the line about a check that did not run.
 const NOT_CHECKED: &str = "not checked: ";
 
+type Check = fn(&Project, &Sources) -> Result<()>;
+
+const FAST_CHECKS: [(&str, Check); 5] = [
+    ("Check the format of Rust", rust::format_all),
+    ("Parse TOML, WIT, WAT and protobuf", syntax::check),
+    ("Check shell, workflows, Lua, Go, C and Makefiles", conda::check),
+    (
+        "Check JavaScript, TypeScript, CSS, HTML and JSON",
+        javascript::check,
+    ),
+    ("Check Python, SQL and YAML", python::check),
+];
+
 pub fn run(project: &Project) -> Result<()> {
     let mut steps = Progress::open_ended();
     if command::on_path("git").is_some() && project.root.join(".git").exists() {
@@ -73,17 +86,22 @@ pub fn run(project: &Project) -> Result<()> {
     steps.run("Check dependencies", || deny(project))
 }
 
+/// Runs all of the fast checks, even after a failure.
 fn listed_files(project: &Project, steps: &mut Progress) -> Result<()> {
     let sources = steps.run("List the files", || Sources::list(project))?;
-    steps.run("Parse TOML, WIT, WAT and protobuf", || syntax::check(&sources))?;
-    steps.run("Check shell, workflows, Lua, Go, C and Makefiles", || {
-        conda::check(project, &sources)
-    })?;
-    steps.run("Check JavaScript, TypeScript, CSS, HTML and JSON", || {
-        javascript::check(project, &sources)
-    })?;
-    steps.run("Check Python, SQL and YAML", || python::check(project, &sources))?;
-    steps.run("Check the format", || rust::format_all(project, &sources))
+
+    let mut failures = Vec::new();
+    for (title, check) in FAST_CHECKS {
+        if let Err(error) = steps.run(title, || check(project, &sources)) {
+            failures.push(format!("{title}: {error:#}"));
+        }
+    }
+    ensure!(
+        failures.is_empty(),
+        "these steps failed:\n{}",
+        failures.join("\n")
+    );
+    Ok(())
 }
 
 pub fn format(project: &Project, steps: &mut Progress) -> Result<()> {

@@ -6,8 +6,9 @@ use anyhow::{Context, Result, anyhow};
 use wit_parser::SourceMap;
 
 use super::sources::{Kind, Source, Sources};
+use crate::project::Project;
 
-pub(super) fn check(sources: &Sources) -> Result<()> {
+pub(super) fn check(_: &Project, sources: &Sources) -> Result<()> {
     for source in sources.of(Kind::Toml) {
         let table = source.text()?.parse::<toml::Table>();
         table.with_context(|| format!("parse {}", source.name))?;
