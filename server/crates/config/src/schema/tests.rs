@@ -105,7 +105,7 @@ fn fits(schema: &Value, value: &Value) -> bool {
     keywords.iter().all(|(keyword, argument)| {
         let one_or_many = argument
             .as_array()
-            .map_or(std::slice::from_ref(argument), Vec::as_slice);
+            .map_or_else(|| std::slice::from_ref(argument), Vec::as_slice);
         let mut fields = value.as_object().into_iter().flatten();
         match keyword.as_str() {
             "type" => one_or_many.iter().any(|name| has_type(value, name)),
