@@ -57,6 +57,19 @@ fn detail(summary: &Value) -> Value {
     json!({"summary": summary, "spans": [], "truncated": 0, "orphans": 0, "linked": []})
 }
 
+/// Returns the response to a request for a search, or for a plain list.
+fn list(head: &str, traces: &[&Value]) -> Value {
+    let page = json!({"items": traces});
+    if !head.starts_with(SEARCH) {
+        return page;
+    }
+
+    json!({
+        "page": page, "summary": SearchSummary::default(), "heatmap": Heatmap::default(),
+        "facets": Facets::default(),
+    })
+}
+
 /// Starts a node that lists only its newest trace: an older one at first, and [`ID`] a little later.
 fn node_with_a_trace_on_its_way() -> String {
     // A child process and the store each collect spans for a tenth of a second.
@@ -69,15 +82,7 @@ fn node_with_a_trace_on_its_way() -> String {
         if head.contains(ID) {
             return new.as_ref().map(detail);
         }
-
-        let page = json!({"items": [new.as_ref().unwrap_or(&older)]});
-        if !head.starts_with(SEARCH) {
-            return Some(page);
-        }
-        Some(json!({
-            "page": page, "summary": SearchSummary::default(), "heatmap": Heatmap::default(),
-            "facets": Facets::default(),
-        }))
+        Some(list(head, &[new.as_ref().unwrap_or(&older)]))
     })
 }
 
@@ -126,7 +131,7 @@ fn each_command_finds_the_request_before_it_beside_old_traces() {
 fn list_marks_a_request_that_still_runs() {
     let mut running = old_trace("inner call");
     running["missing"] = 1.into();
-    let url = node(move |_| Some(json!({"items": [running, old_trace("GET /")]})));
+    let url = node(move |head| Some(list(head, &[&running, &old_trace("GET /")])));
 
     let listed = cleave(&["trace", "ls", "--server", &url]).ok().stdout;
 
