@@ -64,7 +64,10 @@ impl Queues {
                     // The server has other data than the follower has read.
                     self.reload().await;
                 }
-                return self.id_of(seq).await;
+                let id = self.id_of(seq).await?;
+                // The server can have lost the queue in the meantime, and nobody leases from a queue that does not exist.
+                self.create(name, message.function.is_some()).await?;
+                return Ok(id);
             }
             // Another message has the subject. This machine has not seen it yet, or has already forgotten it.
             let Some(record) = self.store.newest(&subject).await? else {
