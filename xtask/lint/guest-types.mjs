@@ -1,11 +1,12 @@
 // Writes the types of a WIT world into folders, as `jco guest-types` does. All of jco is much larger than this library.
-import { mkdirSync, writeFileSync } from "node:fs";
+import { mkdirSync, realpathSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 
 import { generateGuestTypes } from "@bytecodealliance/jco-transpile";
 
 const [wit, ...folders] = process.argv.slice(2);
-const files = await generateGuestTypes(wit, { worldName: "handler" });
+// The generator runs in a sandbox that follows no links.
+const files = await generateGuestTypes(realpathSync(wit), { worldName: "handler" });
 
 for (const [name, bytes] of Object.entries(files)) {
   // `cleave new` gives these projects the version of WASI that their JavaScript engine has.

@@ -9,7 +9,8 @@
     (import "KEY_VALUE" "[resource-drop]store" (func $drop (param i32)))
     (import "VARIABLES" "get" (func $variable (param i32 i32 i32)))
     (import "spin:redis/redis@3.0.0" "[static]connection.open" (func $connect (param i32 i32) (result i32)))
-    (;READ_KEYS;)
+    ;; The test replaces this function for a generation that needs one.
+    (func $read-keys)
     (memory (export "memory") 128)
     (global $free (mut i32) (i32.const 65536))
     (global $store (mut i32) (i32.const 0))

@@ -79,7 +79,7 @@ pub(super) fn guest(generation: &Generation) -> Vec<u8> {
         format!("package {key_value} {{ {KEY_VALUE} }} package {variables} {{ {VARIABLES} }}")
     };
     let fill = |text: &str| {
-        text.replace("(;READ_KEYS;)", generation.read_keys)
+        text.replace("(func $read-keys)", generation.read_keys)
             .replace("KEYS", generation.keys)
             .replace("KEY_VALUE", &key_value.replace('@', "/key-value@"))
             .replace("VARIABLES", &variables.replace('@', "/variables@"))
