@@ -77,12 +77,13 @@ impl GuestBody {
 }
 
 impl BodyGuard {
-    /// Ends a body that has its announced length, because its guest has returned normally. Without a length, only the
-    /// guest can tell that nothing is missing: it may have caught an exception in the middle.
+    /// Ends the body after what was written, because its guest has returned normally. Some SDKs, such as Spin's for Go,
+    /// never finish a body. It stays incomplete if it lacks its announced length.
     pub(super) fn end_at_return(&self) {
         let mut state = self.state.lock();
         state.read_written(STEPS_AHEAD_MAX);
-        if state.end.is_none() && state.source.is_some() && state.missing_bytes == Some(0) {
+        if state.end.is_none() && state.source.is_some() && state.missing_bytes.is_none_or(|bytes| bytes == 0)
+        {
             state.set_end(Ok(()));
         }
     }
@@ -300,9 +301,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn normal_return_ends_only_a_body_that_has_its_announced_length() {
-        for (length_bytes, is_complete) in
-            [(None, false), (Some(5), true), (Some(6), false), (Some(4), false)]
+    async fn normal_return_ends_a_body_unless_its_length_disagrees() {
+        for (length_bytes, is_complete) in [(None, true), (Some(5), true), (Some(6), false), (Some(4), false)]
         {
             let (frames, mut body, guard) = with_length(length_bytes);
             frames.send(data(5)).await.unwrap();

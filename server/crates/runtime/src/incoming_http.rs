@@ -40,9 +40,7 @@ pub(super) struct Abandoned;
 
 /// The guest has returned without a complete response.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "it returned without a response, or with an incomplete body; set the response, and call `outgoing-body.finish`"
-)]
+#[error("it returned without a response, or with an incomplete body")]
 pub(super) struct Unanswered;
 
 /// What the guest answers through `response-outparam.set`.

@@ -7,7 +7,7 @@ use cleave_protocol::api::handlers::{Handler, NextStep, NextStepKind};
 use http::Method;
 
 use crate::support::{
-    CommandOutput, Home, Req, UserModules, cleave, cleave_in, component, componentize, finish,
+    CommandOutput, Home, Req, UserModules, cleave, cleave_in, component, componentize, contracts, finish,
     read_component, rejecting_consumer, settings_reader,
 };
 
@@ -219,6 +219,37 @@ fn check_says_ok_only_if_its_request_has_not_crashed() {
             .ok()
             .stdout;
         assert!(text.contains(verdict), "{text}");
+    }
+}
+
+#[test]
+fn normal_return_ends_a_body_that_was_not_finished() {
+    let module = r#"(module
+        (import "wasi:http/types@0.2.12" "[constructor]fields" (func $headers (result i32)))
+        (import "wasi:http/types@0.2.12" "[constructor]outgoing-response" (func $response (param i32) (result i32)))
+        (import "wasi:http/types@0.2.12" "[method]outgoing-response.body" (func $body (param i32 i32)))
+        (import "wasi:http/types@0.2.12" "[method]outgoing-body.write" (func $stream (param i32 i32)))
+        (import "wasi:io/streams@0.2.12" "[method]output-stream.blocking-write-and-flush" (func $write (param i32 i32 i32 i32)))
+        (import "wasi:http/types@0.2.12" "[static]response-outparam.set"
+            (func $respond (param i32 i32 i32 i32 i64 i32 i32 i32 i32)))
+        (memory (export "memory") 1)
+        (data (i32.const 64) "hello")
+        (func (export "wasi:http/incoming-handler@0.2.12#handle") (param i32) (param $out i32) (local $response i32)
+            (call $body (local.tee $response (call $response (call $headers))) (i32.const 0))
+            (call $respond (local.get $out) (i32.const 0) (local.get $response)
+                (i32.const 0) (i64.const 0) (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 0))
+            (call $stream (i32.load (i32.const 4)) (i32.const 0))
+            (call $write (i32.load (i32.const 4)) (i32.const 64) (i32.const 5) (i32.const 16))))"#;
+    let world = "package test:sloppy; world sloppy { export wasi:http/incoming-handler@0.2.12; }";
+    let home = Home::with(&[]).start();
+    upload(&home, "sloppy", componentize(module, contracts(), world));
+
+    for _ in 0..3 {
+        let response = home.ingress.send(Req::get("/~sloppy/"));
+        assert_eq!(
+            (response.status.as_u16(), response.text().as_str()),
+            (200, "hello")
+        );
     }
 }
 

@@ -110,22 +110,23 @@ async fn incomplete_response_ends_with_an_error() {
 }
 
 #[tokio::test]
-async fn body_without_an_end_is_incomplete_when_its_guest_returns() {
+async fn body_without_an_end_is_complete_when_its_guest_returns() {
     let harness = Harness::without_router();
     harness.serve("web", &guests::http_guest("", START));
-    let (_, mut rest) = split(&harness.call(get("web")).await.unwrap());
-    read(&mut rest, usize::MAX).await.unwrap_err();
+    let (first, mut rest) = split(&harness.call(get("web")).await.unwrap());
+    assert_eq!(read(&mut rest, usize::MAX).await.ok(), Some(START_BYTES - first));
 
     let small = "(call $start (local.get $out)) (call $write (i32.const 1))";
     harness.serve("web", &guests::http_guest("", small));
-    let error = harness.call(get("web")).await.unwrap_err();
-    assert!(error.message.contains("`outgoing-body.finish`"), "{error}");
+    harness.call(get("web")).await.unwrap();
+    wait_for_idle(&harness).await;
+    assert_eq!(harness.instance_stats().ended.trap, 0);
 }
 
 #[tokio::test]
 async fn guest_that_blocks_a_shared_instance_is_read() {
     let harness = Harness::without_router();
-    for (end, is_complete) in [("(call $finish)", true), ("unreachable", false), ("", false)] {
+    for (end, is_complete) in [("(call $finish)", true), ("unreachable", false), ("", true)] {
         let wasm = guests::http_guest(guests::ASYNC_IMPORT, &format!("{START} {end}"));
         harness.serve("web", &wasm);
         let reply = harness.call(get("web")).await.unwrap();
