@@ -140,8 +140,8 @@ pub(super) fn read_service(section: &mut Section<'_, '_>) -> (Vec<SettingSource>
 
 /// Reads the section `[tls]`.
 pub(super) fn read_tls(section: &mut Section<'_, '_>, tls: &mut Tls) {
+    let roots = section.located_names("roots", path);
     if section.has("roots") {
-        let roots = section.located_names("roots", path);
         let (system, files): (Vec<_>, _) = roots
             .into_iter()
             .partition(|root| root.value.as_os_str() == SYSTEM);
