@@ -2,7 +2,11 @@
 
 /// Bindings, which exist only inside a component.
 #[cfg(target_arch = "wasm32")]
-#[expect(unsafe_code, reason = "the code that wit-bindgen generates")]
+#[expect(
+    unsafe_code,
+    clippy::mem_forget,
+    reason = "the code that wit-bindgen generates"
+)]
 #[path = "."]
 mod component {
     wit_bindgen::generate!({
@@ -23,6 +27,10 @@ mod component {
         };
     }
 
+    #[expect(
+        clippy::useless_conversion,
+        reason = "the bindings of `files-async` take a `String`"
+    )]
     mod script;
 
     use std::task::{Context, Poll, Waker};

@@ -3,7 +3,11 @@
 
 /// Bindings, which exist only inside a component.
 #[cfg(target_arch = "wasm32")]
-#[expect(unsafe_code, reason = "the code that wit-bindgen generates")]
+#[expect(
+    unsafe_code,
+    clippy::mem_forget,
+    reason = "the code that wit-bindgen generates"
+)]
 mod component {
     wit_bindgen::generate!({ path: "wit", world: "http-async", generate_all });
 
@@ -24,7 +28,7 @@ mod component {
             if path == "/forward" {
                 let (request, _) = Request::new(Fields::new(), Some(input), trailers, None);
                 let host = request.set_authority(Some("http-echo.cleave.internal"));
-                host.and(request.set_path_with_query(Some("/")))
+                host.and_then(|()| request.set_path_with_query(Some("/")))
                     .expect("the URL is valid");
                 return wasi::http::client::send(request).await;
             }

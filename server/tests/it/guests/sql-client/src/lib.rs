@@ -225,8 +225,8 @@ mod component {
     fn call(handler: &str, script: &str) -> String {
         let request = OutgoingRequest::new(Fields::new());
         let host = request.set_authority(Some(&format!("{handler}.cleave.internal")));
-        host.and(request.set_path_with_query(Some("/")))
-            .and(request.set_method(&Method::Post))
+        host.and_then(|()| request.set_path_with_query(Some("/")))
+            .and_then(|()| request.set_method(&Method::Post))
             .expect("the URL is valid");
         let body = request.body().expect("the body is taken once");
         let pending = outgoing_handler::handle(request, None).expect("the request is valid");

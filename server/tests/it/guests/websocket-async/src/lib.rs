@@ -2,7 +2,11 @@
 
 /// Bindings, which exist only inside a component.
 #[cfg(target_arch = "wasm32")]
-#[expect(unsafe_code, reason = "the code that wit-bindgen generates")]
+#[expect(
+    unsafe_code,
+    clippy::mem_forget,
+    reason = "the code that wit-bindgen generates"
+)]
 mod component {
     wit_bindgen::generate!({
         path: ["../../../../../handlers/wit", "wit"],
