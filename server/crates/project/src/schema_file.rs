@@ -10,7 +10,7 @@ use cleave_config::JSON_SCHEMA;
 
 use crate::DATA_FOLDER;
 
-/// The start of a new `cleave.toml`. Tombi needs the empty line.
+/// The start of a new `cleave.toml`.
 pub const DIRECTIVE: &str = "#:schema ./.cleave/cleave.schema.json\n\n";
 
 pub fn write(project: &Path) -> Result<(), Error> {
