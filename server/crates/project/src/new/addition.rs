@@ -64,14 +64,18 @@ impl Addition {
 
     pub fn write(&self, say: Say) -> Result<(), Error> {
         let config = Path::new(CONFIG);
-        let before = self.before.as_deref().unwrap_or(schema_file::DIRECTIVE);
-        let is_converted = fs::read(config).is_ok_and(|bytes| bytes != before.as_bytes());
-        write_file(config, format!("{before}{}", self.appended))?;
-        if is_converted {
-            say(&format!("`{CONFIG}` is now in UTF-8 without a byte-order mark"));
+        let mut content = Vec::new();
+        if let Some(text) = &self.before {
+            // A file in UTF-8 keeps its byte-order mark, which the text lacks.
+            content = fs::read(config).map_err(Error::writing(config))?;
+            if !content.ends_with(text.as_bytes()) {
+                say(&format!("`{CONFIG}` is now in UTF-8"));
+                content = text.as_bytes().to_vec();
+            }
         }
+        content.extend_from_slice(self.appended.as_bytes());
+        write_file(config, content)?;
 
-        schema_file::write(Path::new("."))?;
         let ignored = Path::new(".gitignore");
         if self.before.is_none() && !ignored.exists() {
             write_file(ignored, "/.cleave/\n")?;
