@@ -64,7 +64,7 @@ impl Addition {
 
     pub fn write(&self, say: Say) -> Result<(), Error> {
         let config = Path::new(CONFIG);
-        let mut content = Vec::new();
+        let mut content = schema_file::DIRECTIVE.as_bytes().to_vec();
         if let Some(text) = &self.before {
             // A file in UTF-8 keeps its byte-order mark, which the text lacks.
             content = fs::read(config).map_err(Error::writing(config))?;
@@ -75,6 +75,7 @@ impl Addition {
         }
         content.extend_from_slice(self.appended.as_bytes());
         write_file(config, content)?;
+        schema_file::write(Path::new("."))?;
 
         let ignored = Path::new(".gitignore");
         if self.before.is_none() && !ignored.exists() {
