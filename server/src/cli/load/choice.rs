@@ -108,7 +108,8 @@ impl LoadArgs {
 
     /// Keeps the secrets of the target's node out of all that the run shows and stores. Another server names none.
     pub(super) async fn hide_secrets(&self, scenario: &mut Scenario) {
-        if self.shop.demo {
+        // The demo has no secrets, and `--once` needs no node and leaves no report.
+        if self.shop.demo || self.once {
             return;
         }
         let target = match &self.origin {
