@@ -2,9 +2,14 @@
 
 mod tokens;
 
+use std::borrow::Cow;
+
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-pub use tokens::{looks_like_token, without_tokens};
+pub use tokens::{looks_like_token, may_be_secret, without_tokens};
+
+/// Most levels of encoding that are removed from URLs within URLs. Clients choose the text, so the work has a limit.
+const NESTING_MAX: usize = 8;
 
 /// Characters to encode in a segment of a path or a value of a query: all but the unreserved ones of RFC 3986.
 pub const VALUE: &AsciiSet = &NON_ALPHANUMERIC
@@ -37,6 +42,18 @@ pub fn decode(text: &str) -> String {
 /// Decodes a part of a URL where a `+` stands for itself.
 pub fn decode_literal(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
+}
+
+/// Decodes a part of a URL, and the URLs within it, each of which is encoded once more.
+pub fn decode_nested(text: &str) -> Cow<'_, str> {
+    let mut text = Cow::Borrowed(text);
+    for _ in 0..NESTING_MAX {
+        if !text.contains('%') {
+            break;
+        }
+        text = Cow::Owned(decode_literal(&text));
+    }
+    text
 }
 
 #[cfg(test)]

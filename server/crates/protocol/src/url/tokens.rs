@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 use std::iter;
 
-use super::decode_literal;
+use super::{decode_literal, decode_nested};
 
 /// The text that replaces a token in a name.
 const PLACEHOLDER: &str = "{token}";
@@ -35,15 +35,29 @@ pub fn looks_like_token(segment: &str) -> bool {
     decoded.len() >= TOKEN_BYTES_MIN && parts.map(random_bytes).sum::<usize>() >= RANDOM_BYTES_MIN
 }
 
-/// Returns a path for a name, with a placeholder for each segment that [looks like a token](looks_like_token).
+/// Returns true if a segment [looks like a token](looks_like_token), or has a parameter or a login, as in a URL that is
+/// part of a path: `name=value`, `user:password@host`.
+pub fn may_be_secret(segment: &str) -> bool {
+    let has_values =
+        |text: &str| text.contains('=') || text.split_once(':').is_some_and(|(_, rest)| rest.contains('@'));
+
+    // The ingress asks for each request, and few segments have one of these signs.
+    let has_signs = segment.bytes().any(|byte| matches!(byte, b'=' | b'@' | b'%'));
+    looks_like_token(segment) || (has_signs && has_values(&decode_nested(segment)))
+}
+
+/// Returns a path for a name, with a placeholder for each segment that [may be secret](may_be_secret).
+///
+/// It ends before the first `;`, because the value of a parameter there can have slashes.
 pub fn without_tokens(path: &str) -> Cow<'_, str> {
-    if !path.split('/').any(looks_like_token) {
+    let path = path.split_once(';').map_or(path, |(route, _)| route);
+    if !path.split('/').any(may_be_secret) {
         return Cow::Borrowed(path);
     }
 
     let segments: Vec<&str> = path
         .split('/')
-        .map(|segment| if looks_like_token(segment) { PLACEHOLDER } else { segment })
+        .map(|segment| if may_be_secret(segment) { PLACEHOLDER } else { segment })
         .collect();
     Cow::Owned(segments.join("/"))
 }
@@ -138,5 +152,23 @@ mod tests {
         let hidden = without_tokens("/reset/17/Hn4vTq8Lw2Xc7Rb5Kd9Mz3Pf/");
         assert_eq!(hidden, "/reset/17/{token}/");
         assert!(matches!(without_tokens(&hidden), Cow::Borrowed(_)));
+    }
+
+    #[test]
+    fn name_has_no_parameter_and_no_login() {
+        for (path, name) in [
+            ("/cb;password=hunter2", "/cb"),
+            ("/cb;db=redis://hunter2@db/x", "/cb"),
+            ("/cb/pw=hunter2/x", "/cb/{token}/x"),
+            ("/cb%3Bpw%3Dhunter2", "/{token}"),
+            ("/go/%252Fa%253Fpw%253Dhunter2", "/go/{token}"),
+            ("/go/http://u:hunter2@db/x", "/go/http://{token}/x"),
+            ("/go/u%3Ahunter2%40db", "/go/{token}"),
+        ] {
+            assert_eq!(without_tokens(path), name);
+        }
+        for path in ["/@ann:home", "/jobs/7:cancel", "/lib@1.2/a%20b", "/100%"] {
+            assert_eq!(without_tokens(path), path);
+        }
     }
 }
