@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use cleave_call::dispatch::{BodyError, BodyStream, BoxedBody};
+use cleave_call::dispatch::{BodyError, BodyStream, BoxedBody, Progress};
 use http_body::{Body, Frame};
 use http_body_util::{BodyExt as _, Full};
 use parking_lot::Mutex;
@@ -19,6 +19,7 @@ struct RequestBody {
     /// The bytes that came with the head of the request.
     first: Bytes,
     open: Arc<Mutex<OpenBody>>,
+    progress: Arc<Progress>,
 }
 
 #[derive(Default)]
@@ -39,12 +40,18 @@ pub(super) fn request_body(first: Bytes, rest: Option<BodyStream>) -> (WasiBody,
         let body = Full::new(first).map_err(|impossible| match impossible {});
         return (body.boxed_unsync(), None);
     };
+    let progress = Arc::clone(rest.progress());
     let open = Arc::new(Mutex::new(OpenBody {
         unread: Some(rest),
         ..OpenBody::default()
     }));
     let guard = RequestGuard(Arc::clone(&open));
-    (RequestBody { first, open }.boxed_unsync(), Some(guard))
+    let body = RequestBody {
+        first,
+        open,
+        progress,
+    };
+    (body.boxed_unsync(), Some(guard))
 }
 
 impl Body for RequestBody {
@@ -64,12 +71,16 @@ impl Body for RequestBody {
             open.rest = unread.take();
         }
         let Some(rest) = &mut open.rest else {
+            self.progress.mark_request_incomplete();
             let reason = "the request has ended".to_owned();
             return Poll::Ready(Some(Err(Error::InternalError(Some(reason)))));
         };
         let polled = Pin::new(rest).poll_frame(context);
         if polled.is_pending() {
             open.reader = Some(context.waker().clone());
+        }
+        if matches!(polled, Poll::Ready(Some(Err(_)))) {
+            self.progress.mark_request_incomplete();
         }
         polled.map_err(guest_error)
     }

@@ -25,6 +25,7 @@ use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 use super::deployed::HandlerContext;
 use super::grants::HandlerPolicy;
+use super::host::blobstore::OpenValues;
 use super::host::filesystem::{self, Folders};
 use super::host::sql::Sessions;
 use super::host::{Denials, OutgoingHttp, Sockets, Stdio, denials};
@@ -55,6 +56,7 @@ pub struct StoreState {
     outgoing_http: OutgoingHttp,
     pub(super) table: ResourceTable,
     pub(super) sockets: Sockets,
+    pub(super) open_values: OpenValues,
     pub(super) settings: Arc<Settings>,
     pub(super) folders: Folders,
     /// The CPU permit, if the guest runs for long.
@@ -283,6 +285,7 @@ impl StoreState {
             call,
             table,
             sockets: Sockets::default(),
+            open_values: OpenValues::default(),
             settings,
             folders,
             cpu_permit: Arc::default(),

@@ -4,7 +4,7 @@
 //! node measures its own progress, because the clocks of two nodes are not comparable.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// Number of request bytes that count as progress, so that a client cannot occupy a handler with single bytes.
@@ -27,6 +27,7 @@ pub struct Progress {
     /// Received bytes of the request, and their number when the deadline was last moved.
     request_bytes: AtomicU64,
     bytes_at_progress: AtomicU64,
+    is_request_incomplete: AtomicBool,
 }
 
 impl Progress {
@@ -40,6 +41,7 @@ impl Progress {
             deadline_us: AtomicU64::new(pause_us),
             request_bytes: AtomicU64::new(0),
             bytes_at_progress: AtomicU64::new(0),
+            is_request_incomplete: AtomicBool::new(false),
         })
     }
 
@@ -60,6 +62,16 @@ impl Progress {
     /// Returns the number of received bytes of the request.
     pub fn request_bytes(&self) -> u64 {
         self.request_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Records that the reader of the request got an error instead of its end.
+    pub fn mark_request_incomplete(&self) {
+        self.is_request_incomplete.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns true after [`Self::mark_request_incomplete`].
+    pub fn is_request_incomplete(&self) -> bool {
+        self.is_request_incomplete.load(Ordering::Relaxed)
     }
 
     /// Moves the deadline, at most to [`EXCHANGE_MAX`] after the start.

@@ -6,6 +6,7 @@
 mod container;
 mod incoming_value;
 mod outgoing_value;
+mod without_finish;
 
 use std::time::{Duration, Instant};
 
@@ -23,6 +24,8 @@ use crate::store_state::StoreState;
 
 use cleave_objects::messages::{Function, INTERFACE, ObjectId, Request};
 use container::Container;
+use outgoing_value::{FINISH, WRITE_BODY};
+pub(crate) use without_finish::OpenValues;
 
 /// The interfaces that this module implements.
 const TYPES: &str = "wasi:blobstore/types@0.2.0-draft";
@@ -56,6 +59,14 @@ pub(super) struct Blobstore;
 impl Capability for Blobstore {
     fn serves(&self, interface: &str) -> bool {
         [TYPES, CONTAINER, BLOBSTORE].contains(&interface)
+    }
+
+    fn adapt(&self, linker: &mut Linker<StoreState>, artifact: &Artifact) -> wasmtime::Result<()> {
+        let imports = |name: &str| artifact.imported(TYPES).any(|path| &*path.function == name);
+        if imports(WRITE_BODY) && !imports(FINISH) {
+            without_finish::define(linker, artifact.engine)?;
+        }
+        Ok(())
     }
 
     fn calls(&self, artifact: &Artifact, _: &Grants) -> Vec<FunctionPath> {

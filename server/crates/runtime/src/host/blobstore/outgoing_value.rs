@@ -22,6 +22,9 @@ use super::{Fallible, read_reply, transfer_call, wait};
 use crate::host::interface::Interface;
 use crate::store_state::StoreState;
 
+pub(super) const WRITE_BODY: &str = "[method]outgoing-value.outgoing-value-write-body";
+pub(super) const FINISH: &str = "[static]outgoing-value.finish";
+
 /// Number of writes that wait to be sent.
 const FRAMES_MAX: usize = 4;
 /// Maximum size of a write.
@@ -39,31 +42,37 @@ pub(super) struct OutgoingValue {
 pub(super) fn define(types: &mut Interface<'_>) -> wasmtime::Result<()> {
     types.resource_with_drop::<OutgoingValue>("outgoing-value", dropped)?;
     types.resource_function("[static]outgoing-value.new-outgoing-value", new)?;
-    types.function(
-        "[method]outgoing-value.outgoing-value-write-body",
-        |guest, args| std::future::ready(write_body(guest, args)).boxed(),
-    )?;
-    types.function("[static]outgoing-value.finish", |guest, args| {
-        finish(guest, args).boxed()
-    })
+    types.function(WRITE_BODY, |guest, args| {
+        std::future::ready(write_body(guest, args)).boxed()
+    })?;
+    types.function(FINISH, |guest, args| finish(guest, args).boxed())
 }
 
 fn new(guest: &mut StoreState, (): ()) -> wasmtime::Result<(Resource<OutgoingValue>,)> {
     Ok((guest.table.push(OutgoingValue::default())?,))
 }
 
-/// Opens the stream, once.
 fn write_body(
     guest: &mut StoreState,
     (value,): (Resource<OutgoingValue>,),
 ) -> wasmtime::Result<Result<Resource<DynOutputStream>, ()>> {
-    if guest.table.get(&value)?.upload.is_some() {
-        return Ok(Err(()));
+    match begin_upload(guest, &value)? {
+        Some(stream) => Ok(Ok(guest.table.push(stream)?)),
+        None => Ok(Err(())),
+    }
+}
+
+/// Returns the stream of a value, once.
+pub(super) fn begin_upload(
+    guest: &mut StoreState,
+    value: &Resource<OutgoingValue>,
+) -> wasmtime::Result<Option<DynOutputStream>> {
+    if guest.table.get(value)?.upload.is_some() {
+        return Ok(None);
     }
     let upload = Upload::begin(guest);
-    guest.table.get_mut(&value)?.upload = Some(upload.clone());
-    let stream: DynOutputStream = Box::new(upload);
-    Ok(Ok(guest.table.push(stream)?))
+    guest.table.get_mut(value)?.upload = Some(upload.clone());
+    Ok(Some(Box::new(upload)))
 }
 
 /// Chooses the object that the value becomes.
@@ -101,15 +110,39 @@ async fn finish(guest: &mut StoreState, (value,): (Resource<OutgoingValue>,)) ->
     Ok(wait(guest, upload.finish(object)).await)
 }
 
-/// Tells the reason why an expected object is missing.
+/// Stores a value whose stream the guest has closed, if it has an object. Closing has no result, so a failure traps.
+/// Otherwise, the guest would confirm the object.
+pub(super) async fn finish_at_close(
+    guest: &mut StoreState,
+    value: &Resource<OutgoingValue>,
+) -> wasmtime::Result<()> {
+    let value = guest.table.get_mut(value)?;
+    let Some((object, upload)) = value.object.take().zip(value.upload.clone()) else {
+        return Ok(());
+    };
+
+    // Guests also close the stream when they give up, and half an upload must not replace an object.
+    let progress = guest.call.progress.as_ref();
+    if progress.is_some_and(|progress| progress.is_request_incomplete()) {
+        guest.log(
+            "warn",
+            "an object was not stored, because the body of the request is incomplete",
+        );
+        return Ok(());
+    }
+
+    let stored = wait(guest, upload.finish(object)).await;
+    stored.map_err(|reason| wasmtime::Error::msg(format!("an object was not stored: {reason}")))
+}
+
+/// Tells the reason why an expected object is missing. Its name is left out, because it can be a token.
 fn dropped(guest: &mut StoreState, value: OutgoingValue) {
     let is_stored = |upload: &Upload| upload.stored.peek().is_some();
-    if let Some(ObjectId { container, name }) = value.object
-        && !value.upload.as_ref().is_some_and(is_stored)
-    {
-        let line =
-            format!("the object `{name}` in `{container}` was not stored, because `finish` was not called");
-        guest.log("warn", &line);
+    if value.object.is_some() && !value.upload.as_ref().is_some_and(is_stored) {
+        guest.log(
+            "warn",
+            "an object was not stored, because `finish` was not called",
+        );
     }
 }
 
