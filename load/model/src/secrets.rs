@@ -1,9 +1,10 @@
 //! Finds the secret values of a scenario, and replaces them in everything that is stored.
 //!
 //! A value is secret if its name says so (`password`, `api_key`), or its place: a header that is not known to be
-//! harmless, a text body, or anything that the setup sends. So is a segment of a path that looks like a token. A variable
-//! is secret if it is used in such a place. Files and environment variables are never stored. A value that is hidden
-//! needlessly costs only a `--scenario` for a repeat. `of_node` adds the secrets that only the target's node knows.
+//! harmless, a text body, or anything that the setup sends. So is a segment of a path that looks like a token, and a value
+//! that has a secret when it is decoded and read as a URL. A variable is secret if it is used in such a place. Files and
+//! environment variables are never stored. A value that is hidden needlessly costs only a `--scenario` for a repeat.
+//! `of_node` adds the secrets that only the target's node knows.
 
 mod of_node;
 
@@ -11,7 +12,7 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
 
-use cleave_protocol::url::looks_like_token;
+use cleave_protocol::url::{decode_nested, looks_like_token, may_be_secret, without_tokens};
 use regex::{Captures, Regex};
 use toml::{Table, Value};
 
@@ -250,7 +251,10 @@ impl Found {
                 && ["next", "redirect", "return"]
                     .iter()
                     .any(|word| name.contains(word));
-            self.literals.extend(literals.into_iter().filter(|_| !is_path));
+            for literal in literals.into_iter().filter(|_| !is_path) {
+                self.literals
+                    .extend([decode_nested(&literal).into_owned(), literal]);
+            }
             self.names.insert(name.to_owned());
             REDACTED.clone_into(text);
         }
@@ -264,37 +268,36 @@ impl Found {
         }
     }
 
-    /// Replaces the tokens among the segments of a path.
-    fn tokens(&mut self, text: &mut String) {
-        let end = text.find('?').unwrap_or(text.len());
-        let mut segments: Vec<String> = text[..end].split('/').map(str::to_owned).collect();
-        for segment in &mut segments {
-            if !segment.contains('{') && looks_like_token(segment) {
-                self.secret_text("path", segment);
-            }
-        }
-        text.replace_range(..end, &segments.join("/"));
-    }
-
-    /// Replaces the tokens of a path, and the secret parameters in its query. `is_secret` is true if all of these are secret.
+    /// Replaces the secret segments and parameters of a path. `is_secret` is true if all parameters are secret.
     fn query(&mut self, text: &mut String, is_secret: bool) {
         self.environment(text);
-        self.tokens(text);
-        let Some((path, query)) = text.split_once('?') else {
-            return;
+        let (path, query) = text.split_at(text.find('?').unwrap_or(text.len()));
+        let (route, parameters) = path.split_at(path.find(';').unwrap_or(path.len()));
+
+        let mut segments: Vec<String> = route.split('/').map(str::to_owned).collect();
+        for segment in segments.iter_mut().filter(|segment| is_secret_segment(segment)) {
+            self.secret_text("path", segment);
+        }
+
+        let parameters = self.parameters(parameters, ";", is_secret);
+        let query = self.parameters(query, "&", is_secret);
+        *text = [segments.join("/"), parameters, query].concat();
+    }
+
+    /// Returns a list of parameters without its secret values. Unless it is empty, it starts with `;` or `?`.
+    fn parameters(&mut self, text: &str, separator: &str, is_secret: bool) -> String {
+        let (sign, list) = text.split_at_checked(1).unwrap_or_default();
+        let hide = |parameter| {
+            let (key, value) = split_parameter(parameter);
+            let mut value = value.to_owned();
+            if is_secret || is_secret_parameter(key, &value) {
+                self.secret_text(key.strip_suffix('=').unwrap_or("path"), &mut value);
+            }
+            format!("{key}{value}")
         };
-        let parameters: Vec<String> = query
-            .split('&')
-            .map(|parameter| match parameter.split_once('=') {
-                Some((name, value)) if is_secret || is_secret_parameter(name, value) => {
-                    let mut value = value.to_owned();
-                    self.secret_text(name, &mut value);
-                    format!("{name}={value}")
-                }
-                _ => parameter.to_owned(),
-            })
-            .collect();
-        *text = format!("{path}?{}", parameters.join("&"));
+
+        let parameters: Vec<String> = list.split(separator).map(hide).collect();
+        format!("{sign}{}", parameters.join(separator))
     }
 }
 
@@ -368,16 +371,16 @@ impl Secrets {
 /// every value counts as secret.
 pub fn without_secret_parameters(path: &str, hides_all: bool) -> Option<String> {
     let hide = |parameter: &str| {
-        let (key, value) = parameter.split_at(parameter.find('=').map_or(0, |at| at + 1));
-        let name = key.trim_end_matches('=');
-        let is_secret = hides_all || is_secret_parameter(name, value);
+        let (key, value) = split_parameter(parameter);
+        let is_secret = hides_all || is_secret_parameter(key, value);
         format!("{key}{}", if is_secret { REDACTED } else { value })
     };
+    let is_harmless = |path: &str| !has_secret(path) && without_tokens(path) == path;
 
     match path.split_once('?') {
-        Some((path, query)) => (!has_secret(path))
+        Some((path, query)) => is_harmless(path)
             .then(|| format!("{path}?{}", Vec::from_iter(query.split('&').map(hide)).join("&"))),
-        None => (!has_secret(path)).then(|| path.to_owned()),
+        None => is_harmless(path).then(|| path.to_owned()),
     }
 }
 
@@ -430,9 +433,34 @@ fn variable_names(text: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// Returns true if a text has a JSON Web Token, or names and values of its own of which one may be secret.
+/// Returns true if a text has a JSON Web Token, a URL with a login, or names and values of its own of which one may be
+/// secret. It can be percent-encoded.
 pub(crate) fn has_secret(text: &str) -> bool {
-    text.contains("eyJ") || (text.contains([':', '=']) && is_secret_name(text))
+    static LOGIN: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r#"://[^\s"/]*(?::[^"]*)?@"#).expect("the expression is valid"));
+    static PARAMETER: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r#"(?:^|[?&;#])([^?&;#="]+)="#).expect("the expression is valid"));
+
+    let text = decode_nested(text);
+    let has_secret_value = || {
+        let mut parameters = PARAMETER.captures_iter(&text);
+        is_secret_name(&text)
+            || LOGIN.is_match(&text)
+            || parameters.any(|found| is_secret_parameter_name(&found[1]))
+    };
+    text.contains("eyJ") || (text.contains([':', '=']) && has_secret_value())
+}
+
+/// Returns true if any part of a URL or a path may be secret. It can be percent-encoded.
+pub fn url_has_secret(url: &str) -> bool {
+    has_secret(url)
+        || decode_nested(url)
+            .split(['/', '?', '&', ';', '=', '#'])
+            .any(is_secret_segment)
+}
+
+fn is_secret_segment(segment: &str) -> bool {
+    !segment.contains('{') && may_be_secret(segment)
 }
 
 /// Returns true if one of the words of a name says that its value is secret: `X-API-Key`, `accessToken`, `csrf_token`.
@@ -443,22 +471,30 @@ pub fn is_secret_name(name: &str) -> bool {
         .any(|word| SECRET_WORDS.contains(&word.as_str()) || word.ends_with("token"))
 }
 
-/// Returns true if the value of a query's parameter is secret.
-fn is_secret_parameter(name: &str, value: &str) -> bool {
+/// Splits a parameter after its `=`. All of it is the value if it has no name, or a name that may be secret itself.
+fn split_parameter(parameter: &str) -> (&str, &str) {
+    let end = parameter
+        .find('=')
+        .filter(|end| !may_be_secret(&parameter[..*end]));
+    parameter.split_at(end.map_or(0, |end| end + 1))
+}
+
+/// Returns true if the value of a parameter is secret. `key` is its name with the `=`.
+fn is_secret_parameter(key: &str, value: &str) -> bool {
+    let is_token = !value.contains('{') && looks_like_token(value);
+    is_token || has_secret(key) || url_has_secret(value)
+}
+
+fn is_secret_parameter_name(name: &str) -> bool {
     // These words mean other things in bodies. `PHPSESSID` and `JSESSIONID` are one word each.
     let is_credential = |word: &String| {
         matches!(word.as_str(), "session" | "sid" | "sig")
             || word.ends_with("sessid")
             || word.ends_with("sessionid")
     };
-    let is_token = !value.contains('{') && looks_like_token(value);
     // OAuth's `code` is a credential, but `zip_code` is none.
     let is_code = name.eq_ignore_ascii_case("code");
-    is_token
-        || is_code
-        || is_secret_name(name)
-        || has_secret(value)
-        || lowercase_words(name).iter().any(is_credential)
+    is_code || is_secret_name(name) || lowercase_words(name).iter().any(is_credential)
 }
 
 fn lowercase_words(name: &str) -> Vec<String> {

@@ -67,6 +67,53 @@ fn short_secrets_of_a_target_are_in_no_report() {
 }
 
 #[test]
+fn secret_in_a_parameter_is_in_no_span_and_no_report() {
+    let home = Home::shop().start();
+
+    let spans = spans_of(&home, "/cart;password=hunter2?db=redis://hunter2@db", 3);
+    assert!(!format!("{spans:?}").contains("hunter2"), "{spans:?}");
+
+    for target in [
+        "/cb;password=hunter2",
+        "/cb?db=postgres://u:hunter2@db/x&next=%2Fa%3Ftoken%3Dhunter2",
+    ] {
+        let line = format!(
+            "load --target {target} --rate 5 --duration 1s --warmup 0s --json - --no-save --server {}",
+            home.url()
+        );
+        let run = cleave_in(&home.data(), &line.split(' ').collect::<Vec<_>>());
+        let printed = format!("{}{}", run.stdout, run.stderr);
+        assert!(
+            printed.contains("[redacted]") && !printed.contains("hunter2"),
+            "{printed}"
+        );
+    }
+}
+
+#[test]
+fn rejected_target_is_not_repeated_with_its_secrets() {
+    let port = ClosedPort::reserve();
+    let with_user = port.url.replace("//", "//ada:hunter2@");
+
+    for (target, reason) in [
+        ("POST /login user=ada&word=hunter2".to_owned(), "not JSON"),
+        (format!("{with_user}/a?pw=hunter2"), "has a user name"),
+        (format!("{}?pw=hunter2", port.url), "needs a path"),
+        (format!("reset/{TOKEN}"), "begin it with `/`"),
+        ("cb?next=%2Fa%3Fsid%3Dhunter2".to_owned(), "begin it with `/`"),
+    ] {
+        let printed = cleave(&["load", "--server", &port.url, "--target", &target])
+            .failed(2)
+            .stderr;
+        assert!(printed.contains(reason), "{printed}");
+        assert!(
+            !printed.contains("hunter2") && !printed.contains(TOKEN),
+            "{printed}"
+        );
+    }
+}
+
+#[test]
 #[ignore = "needs components"]
 fn secret_url_is_in_no_part_of_a_span() {
     let port = ClosedPort::reserve();

@@ -1,5 +1,8 @@
 //! Secrets in every place of a scenario.
 
+use cleave_protocol::api::load_requests::{RequestLine, scenario_for};
+use cleave_protocol::url::encode;
+
 use super::*;
 
 const SCENARIO: &str = r#"
@@ -150,5 +153,67 @@ fn proposals_and_plans_hide_the_same_parameters() {
         let stored = redact(&file).toml;
         assert!(stored.contains(&hidden), "{stored}");
         assert!(is_original(&file, &stored), "{stored}");
+    }
+}
+
+#[test]
+fn secret_of_a_url_is_hidden_in_each_place_and_encoding() {
+    let urls = [
+        "postgres://u:hunter2@db/x",
+        "postgres://u:hunter2@db/x?ssl=1",
+        "/a?token=hunter2",
+        "/a?n=1&sid=hunter2",
+        "/a?code=hunter2",
+        "/a;password=hunter2",
+        "/a;jsessionid=hunter2/b",
+        "/a?user%5Bpin%5D=hunter2",
+    ];
+    let places = [
+        "GET /cb?to=*",
+        "GET /cb?n=1;to=*",
+        "GET /cb?*",
+        "GET /cb;to=*",
+        "GET /cb;n=1/*",
+        "GET /cb/*",
+        r#"POST /cb {"to":"*"}"#,
+    ];
+
+    for url in urls {
+        for written in [url.to_owned(), encode(url), encode(&encode(url))] {
+            for place in places {
+                let line: RequestLine = place.replace('*', &written).parse().unwrap();
+                let file = scenario_for(std::slice::from_ref(&line));
+                let stored = redact(&file).toml;
+                assert!(is_original(&file, &stored), "{line}: {stored}");
+
+                let scenario = Scenario::parse(&file).unwrap();
+                let label = &scenario.operations[0].steps[0].label;
+                let others = match &line {
+                    RequestLine::Send { body, .. } => without_secret_values(&body.to_string()),
+                    RequestLine::Get(path) => {
+                        let remembered = without_secret_parameters(path, false).unwrap_or_default();
+                        remembered + &Secrets::of(&scenario).hide_in_path(path)
+                    }
+                    RequestLine::Call { .. } => unreachable!("each place has a path"),
+                };
+                let shown = format!("{stored} {label} {others}");
+                assert!(!shown.contains("hunter2"), "{line}: {shown}");
+            }
+        }
+    }
+}
+
+#[test]
+fn url_without_a_secret_stays_readable() {
+    for path in [
+        "/cb?next=%2Fa%3Fpage%3D2&debug",
+        "/cb?to=https://example.com/@ann&mail=ann%40example.com",
+        "/cars;colour=red/{id}?",
+    ] {
+        assert_eq!(
+            redact(&format!("path = '{path}'")).names,
+            Vec::<String>::new(),
+            "{path}"
+        );
     }
 }
