@@ -71,7 +71,7 @@ pub(super) use self::requests::Requests;
 use self::runs::RunsCommand;
 use self::saving::SavingArgs;
 use self::split::SplitArgs;
-pub(super) use self::target::{TargetArg, default_target};
+pub(super) use self::target::{TargetArg, default_target, is_whole_request};
 use self::temporary_node::{ShopArgs, TemporaryNode};
 pub(super) use self::write_document::document_text;
 use self::write_document::write_document;

@@ -3,11 +3,13 @@
 //! Invariants: no control character of a name or message reaches the terminal, and escaping does not change JSON
 //! values.
 
+use std::cmp::Reverse;
 use std::fmt::Display;
 use std::io::Write;
 
 use cleave_common::address::Address;
 use cleave_common::text::{escape, escape_json, escape_lines};
+use cleave_load_model::secrets::url_has_secret;
 use cleave_protocol::readable::readable;
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
@@ -23,6 +25,7 @@ pub(super) use super::table::Table;
 
 use super::client::SERVER_VARIABLE;
 use super::error::{Error, failed};
+use super::load::is_whole_request;
 
 /// Writes text to standard output.
 pub(super) fn print(text: &str) -> Result<(), Error> {
@@ -88,21 +91,40 @@ pub(super) fn eprint_line(line: &str) {
 
 /// Escapes an error for the terminal, and hides the secrets of URLs that were given as arguments or as the server.
 pub(super) fn to_safe(text: &str) -> String {
-    let given = std::env::args_os().chain(std::env::var_os(SERVER_VARIABLE));
-    let hidden = given.fold(text.to_owned(), |text, argument| {
-        let argument = argument.to_string_lossy();
-        // The URL of `--server=URL` is repeated without its option.
-        let value = argument
-            .split_once('=')
-            .filter(|(option, _)| option.starts_with('-'))
-            .map_or(&*argument, |(_, value)| value);
-        if value.contains("://") {
-            Address::new(value).hide_secrets(&text)
-        } else {
-            text
-        }
+    let urls = given_values().filter(|value| value.contains("://"));
+    let hidden = urls.fold(text.to_owned(), |text, url| {
+        Address::new(&url).hide_secrets(&text)
     });
     escape_lines(&hidden).to_string()
+}
+
+/// Returns an error of the parser without the URLs and requests that may have a secret. They are left out as a whole,
+/// because the parts of a malformed one cannot be told apart.
+pub(super) fn parser_error(error: &clap::Error) -> String {
+    let is_secret = |value: &String| {
+        is_whole_request(value) || (value.contains(['/', '?', '=']) && url_has_secret(value))
+    };
+    let mut secrets: Vec<String> = given_values().filter(is_secret).collect();
+
+    // One argument can be a part of another.
+    secrets.sort_by_key(|value| Reverse(value.len()));
+    secrets
+        .iter()
+        .fold(error.to_string(), |text, value| text.replace(value, "…"))
+}
+
+/// Returns the arguments and the server of the environment, as errors repeat them.
+fn given_values() -> impl Iterator<Item = String> {
+    let given = std::env::args_os().chain(std::env::var_os(SERVER_VARIABLE));
+    given.map(|argument| {
+        let argument = argument.to_string_lossy();
+        // The URL of `--server=URL` is repeated without its option.
+        argument
+            .split_once('=')
+            .filter(|(option, _)| option.starts_with('-'))
+            .map_or(&*argument, |(_, value)| value)
+            .to_owned()
+    })
 }
 
 /// Formats a value that can be missing.

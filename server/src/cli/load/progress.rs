@@ -9,7 +9,7 @@ use cleave_protocol::api::load_tests::{LoadFailure, LoadProgress, LoadTestSecond
 use parking_lot::Mutex;
 
 use crate::cli::error::Error;
-use crate::cli::output::{eprint_line, to_safe};
+use crate::cli::output::{eprint_line, parser_error, to_safe};
 use crate::cli::progress_line::ProgressLine;
 
 /// The format of the progress.
@@ -91,7 +91,7 @@ pub(crate) fn report_failure(error: &Error) {
 /// Does the same for an error of the parser, without its advice for a terminal.
 pub(crate) fn report_wrong_arguments(error: &clap::Error) {
     if error.use_stderr() {
-        let text = error.to_string();
+        let text = parser_error(error);
         let reason = text.split("\n\n").next().unwrap_or_default();
         report_failure(&Error::usage(reason.trim_start_matches("error: ")));
     }

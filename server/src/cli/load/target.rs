@@ -27,10 +27,7 @@ impl FromStr for TargetArg {
     type Err = String;
 
     fn from_str(given: &str) -> Result<Self, String> {
-        if given
-            .split_once(" /")
-            .is_some_and(|(method, _)| method.bytes().all(|byte| byte.is_ascii_alphabetic()))
-        {
+        if is_whole_request(given) {
             given.parse::<RequestLine>()?;
             return Ok(Self {
                 origin: None,
@@ -62,6 +59,12 @@ impl FromStr for TargetArg {
             path: (!path.is_empty()).then(|| path.to_owned()),
         })
     }
+}
+
+/// Returns true if a text starts with a method and a path, so that a body can follow.
+pub(crate) fn is_whole_request(text: &str) -> bool {
+    text.split_once(" /")
+        .is_some_and(|(method, _)| method.bytes().all(|byte| byte.is_ascii_alphabetic()))
 }
 
 /// Returns the URL of a node's ingress.
