@@ -42,8 +42,10 @@ impl DataDirectory {
             .tempdir_in(&parent)
             .map_err(|error| {
                 anyhow!(
-                    "cannot create a temporary directory: {error}; set TMPDIR to a writable directory, or \
-                 choose one with --data"
+                    "cannot create a temporary directory in `{}`: {}; set TMPDIR to a writable directory, or \
+                     choose one with --data",
+                    parent.display(),
+                    error.kind()
                 )
             })?;
         let directory = Self {
