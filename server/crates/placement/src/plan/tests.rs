@@ -1,6 +1,7 @@
 //! Tests of planning: nodes for valid placements, errors for invalid ones.
 
 use cleave_protocol::InterfaceName;
+use cleave_protocol::api::handlers::HandlerStats;
 
 use super::*;
 
@@ -335,9 +336,6 @@ fn api_handler(name: &str, exports: &[(&str, &str)], imports: Option<&[&str]>) -
         "exports": if exports.is_empty() { vec![] } else { vec![export] },
         "imports": import.into_iter().collect::<Vec<_>>(),
         "nodes": [], "warnings": [],
-        "figures": {
-            "calls": 0, "errors": 0, "rate_per_s": 0.0,
-            "instances_idle": 0, "instances_busy": 0, "instances_made": 0,
-        },
+        "figures": HandlerStats::default(),
     })
 }
