@@ -10,7 +10,7 @@ use cleave_load_generator::variables::VariableValues;
 use cleave_load_model::scenario::Scenario;
 use cleave_node::demo::{self, Content, DemoArgs, Exported, StartupSummary};
 use cleave_node::quoted;
-use cleave_node::temporary::Addresses;
+use cleave_node::temporary::{Addresses, end_with};
 use cleave_protocol::api::handlers::Handler;
 
 use super::output::{list, print};
@@ -57,16 +57,16 @@ pub(super) async fn find_shop(url: &str) -> anyhow::Result<()> {
 }
 
 fn serve(args: &DemoArgs) -> ExitCode {
-    if args.stop_with_parent
-        && let Err(error) = cleave_os::system().end_with_parent()
+    if let Some(command) = args.stop_with_parent
+        && let Err(error) = end_with(command)
     {
-        return failed(&anyhow::Error::new(error).context("watch the parent process"));
+        return failed(&error);
     }
     let mut data = None;
     let mut outcome = Ok(());
     let code = run_multi_threaded(async {
         let run = demo::run(args, &mut data, |started| {
-            if args.stop_with_parent {
+            if args.stop_with_parent.is_some() {
                 Addresses::print(started.ui_url, started.shop_url);
             } else {
                 print_line(&started_text(args, started));

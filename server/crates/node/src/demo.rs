@@ -96,7 +96,7 @@ pub async fn run(
         "starting the {subject}; the first start takes some seconds"
     ));
     let start = HomeConfig {
-        scope: if args.stop_with_parent { Scope::Measurement } else { Scope::Folder },
+        scope: if args.stop_with_parent.is_some() { Scope::Measurement } else { Scope::Folder },
         data: path,
         config,
         placement,

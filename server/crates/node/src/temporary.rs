@@ -1,8 +1,10 @@
-//! `Addresses`: what a node that runs for one measurement tells the command that has started it.
+//! Ties a node that runs for one measurement to the command that has started it: its addresses, and its end.
 
 use std::io::Write as _;
 use std::net::SocketAddr;
+use std::os::unix::process::parent_id;
 
+use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
 
 /// URLs without a path.
@@ -20,4 +22,18 @@ impl Addresses {
         // If the reader is gone, this node is about to be stopped.
         let _ = writeln!(std::io::stdout(), "{line}");
     }
+}
+
+/// Lets this process get SIGTERM when its parent, the process `command`, ends. Fails if that has already ended.
+pub fn end_with(command: u32) -> anyhow::Result<()> {
+    cleave_os::system()
+        .end_with_parent()
+        .context("watch the parent process")?;
+
+    // An orphan has a new parent, which may never end.
+    ensure!(
+        parent_id() == command,
+        "the command that has started this node (process {command}) has ended"
+    );
+    Ok(())
 }

@@ -35,14 +35,8 @@ impl TemporaryNode {
         command
             .args(if files.is_empty() { &["demo", "--no-open"][..] } else { &["up"] })
             .args(allowed.iter().map(|allowed| format!("--allow={allowed}")))
-            .args([
-                "--stop-with-parent",
-                "--ui",
-                "127.0.0.1:0",
-                "--ingress",
-                "127.0.0.1:0",
-                "--",
-            ])
+            .arg(format!("--stop-with-parent={}", std::process::id()))
+            .args(["--ui", "127.0.0.1:0", "--ingress", "127.0.0.1:0", "--"])
             .args(files)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())

@@ -312,6 +312,23 @@ fn ctrl_c_leaves_no_process_and_no_file() {
 }
 
 #[test]
+fn temporary_node_does_not_start_for_a_command_that_has_ended() {
+    let workspace = Workspace::new();
+    UserModules::Web.write(&workspace.work(), 1);
+    let mut command = Command::new("true").spawn().unwrap();
+    command.wait().unwrap();
+
+    let parent = format!("--stop-with-parent={}", command.id());
+    for start in [["up", "kiosk.wasm"], ["demo", "--no-open"]] {
+        let mut node = workspace.command(&start);
+        node.args([&parent, "--ui=127.0.0.1:0", "--ingress=127.0.0.1:0"]);
+        let refused = finish(&mut node).failed(1).stderr;
+        assert!(refused.contains("has ended"), "{refused}");
+        assert_nothing_is_left(&workspace);
+    }
+}
+
+#[test]
 fn mistakes_are_named_before_a_node_starts() {
     let workspace = Workspace::new();
     UserModules::Web.write(&workspace.work(), 1);

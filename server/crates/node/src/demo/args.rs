@@ -42,7 +42,7 @@ pub struct DemoArgs {
     #[arg(long, requires = "export")]
     pub force: bool,
 
-    /// Stop when the parent process ends, however it ends. For `cleave load --demo`
-    #[arg(long, hide = true)]
-    pub stop_with_parent: bool,
+    /// Stop when the parent process with this id ends, however it ends. For `cleave load --demo`
+    #[arg(long, hide = true, value_name = "PID")]
+    pub stop_with_parent: Option<u32>,
 }

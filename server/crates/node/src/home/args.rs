@@ -60,9 +60,9 @@ pub struct UpArgs {
     #[arg(long)]
     pub open: bool,
 
-    /// Print only the addresses, and stop when the parent process ends. For `cleave compare`
-    #[arg(long, hide = true, requires = "files")]
-    pub stop_with_parent: bool,
+    /// Print only the addresses, and stop when the parent process with this id ends. For `cleave compare`
+    #[arg(long, hide = true, value_name = "PID", requires = "files")]
+    pub stop_with_parent: Option<u32>,
 }
 
 /// Arguments that `cleave up`, `cleave demo` and `cleave dev` share.

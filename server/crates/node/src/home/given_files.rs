@@ -30,7 +30,7 @@ use crate::file_swap::{self, Replacement};
 use crate::folder::handler_name;
 use crate::handler_files::HandlerFiles;
 use crate::screening::screen;
-use crate::temporary::Addresses;
+use crate::temporary::{Addresses, end_with};
 use crate::{former_names, origin};
 
 /// The handlers whose linked files run as parts. An uploaded file has that request in itself.
@@ -55,13 +55,11 @@ struct GivenFile<'a> {
 
 /// Runs home until Ctrl-C. Fails if one of the files has no version that serves.
 pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<DataDirectory>) -> Result<()> {
-    let files = read_all(&args.files)?;
-    if args.stop_with_parent {
-        cleave_os::system()
-            .end_with_parent()
-            .context("watch the parent process")?;
+    if let Some(command) = args.stop_with_parent {
+        end_with(command)?;
         leave_ports(&mut config);
     }
+    let files = read_all(&args.files)?;
     if args.data.is_none() {
         origin::isolate(&mut config, Trial::Temporary);
     }
@@ -90,7 +88,7 @@ pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<D
     origin::check_restored(data, &mut config)?;
     let added = link_all(&files, data)?;
     // A comparison reports the reason of each file itself.
-    if files.len() > 1 && !args.stop_with_parent {
+    if files.len() > 1 && args.stop_with_parent.is_none() {
         config.given_together = files.iter().map(|file| file.name.clone()).collect();
     }
     note_parts(&files, args.parts, data)?;
@@ -103,7 +101,7 @@ pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<D
         home = Box::pin(start(args, data, config, placement, None)) => home?,
         () = interrupts.next() => return Ok(()),
     };
-    if args.stop_with_parent {
+    if args.stop_with_parent.is_some() {
         let serving = async {
             join_all(files.iter().map(|file| home.wait_until_served(&file.name))).await;
             Addresses::print(home.addresses.ui, home.addresses.ingress);

@@ -94,7 +94,11 @@ pub(super) async fn start(
     let ui = Sockets::bind(args.node.ui.unwrap_or(config.ui.listen), "--ui").await?;
     let ingress = Sockets::bind(args.node.ingress.unwrap_or(config.ingress.listen), "--ingress").await?;
     let start = HomeConfig {
-        scope: if args.stop_with_parent { Scope::Measurement } else { Scope::of(&config) },
+        scope: if args.stop_with_parent.is_some() {
+            Scope::Measurement
+        } else {
+            Scope::of(&config)
+        },
         data: data.to_owned(),
         config,
         placement,
