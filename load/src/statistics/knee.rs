@@ -9,7 +9,7 @@
 
 use std::fmt;
 
-use cleave_common::statistics::{Difference, Estimate, Test};
+use cleave_common::statistics::{Difference, Estimate, OBSERVATIONS_MIN, Test};
 use cleave_load_generator::recorder::quantile_of_timed;
 use cleave_report::format;
 use serde::{Deserialize, Serialize};
@@ -114,7 +114,7 @@ impl Bracket {
 pub struct KneeReport {
     /// The latency limit.
     pub slo: String,
-    /// Knees of the placements, the base first.
+    /// Knees of the placements, the base first. Empty if the search was stopped too early.
     pub knees: Vec<Knee>,
 }
 
@@ -126,7 +126,7 @@ pub struct Knee {
     pub placement: String,
     /// Highest rate that meets the limit, in requests per second.
     pub rate_per_s: f64,
-    /// Ends of its 95 % interval. `None` if there are too few rounds, and with `at_least`.
+    /// Ends of its 95 % interval. `None` with `at_least`.
     pub interval: Option<(f64, f64)>,
     /// True if this is only the highest measured rate that held, so that the knee may be higher.
     pub at_least: bool,
@@ -165,7 +165,7 @@ impl KneeReport {
 
 impl Knee {
     /// Computes the knee from the totals of one placement at several rates, in ascending order. It is not above
-    /// `ceiling`. Returns `None` without a round that is complete at all rates.
+    /// `ceiling`. Returns `None` if too few rounds are complete at all rates.
     pub fn solve(slo: &Slo, loads: &[(f64, &PlacementTotals)], ceiling: f64) -> Option<Self> {
         let (highest, last) = loads.last()?;
         let is_complete = |round: usize| {
@@ -175,7 +175,7 @@ impl Knee {
         };
         let rounds: Vec<usize> = last.blocks.iter().map(|block| block.round).collect();
         let rounds: Vec<usize> = rounds.into_iter().filter(|round| is_complete(*round)).collect();
-        if rounds.is_empty() {
+        if rounds.len() < OBSERVATIONS_MIN {
             return None;
         }
         let knee = |omitted: Option<usize>| {

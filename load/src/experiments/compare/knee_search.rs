@@ -98,9 +98,10 @@ impl<B: Blocks> Run<'_, B> {
             knee.crossing_per_s = self.crossing(side, slo);
             Some(knee)
         };
+        let knees: Option<Vec<Knee>> = (0..self.held.len()).map(solve).collect();
         KneeReport {
             slo: slo.to_string(),
-            knees: (0..self.held.len()).filter_map(solve).collect(),
+            knees: knees.unwrap_or_default(),
         }
     }
 

@@ -146,6 +146,17 @@ fn knee_is_no_rate_that_was_not_measured() {
     assert_eq!((none.rate_per_s, none.interval), (0.0, None));
 }
 
+#[test]
+fn few_rounds_give_no_knee() {
+    let slo: Slo = "p90<1s".parse().unwrap();
+    let mut rng = ChaCha8Rng::seed_from_u64(4);
+    for rounds in 0..=OBSERVATIONS_MIN {
+        let totals = Server { is_constant: true }.measure(&mut rng, 20.0, (rounds, 3.0));
+        let knee = Knee::solve(&slo, &[(20.0, &totals)], 22.0);
+        assert_eq!(knee.is_some(), rounds == OBSERVATIONS_MIN, "{rounds} rounds");
+    }
+}
+
 /// Short rounds at close rates, so that a single round can decide whether the latency grows with the rate.
 #[test]
 fn knee_has_an_interval_or_is_a_lower_limit() {
