@@ -18,6 +18,7 @@ pub struct ScaleReport {
     /// Replicas of one handler, compared with each other variant.
     pub comparisons: Vec<ScaleComparison>,
     /// Share of each handler and of home in the CPU time, with one process per handler. The largest is first.
+    /// Empty after too few rounds, or if requests failed. Nothing is calculated from them then.
     pub cpu_shares: Vec<CpuShare>,
     /// True if the replicas of one handler used all cores. Then the measured throughput cannot show their gain.
     pub too_few_cores: bool,

@@ -1,10 +1,12 @@
 //! Evaluates the rounds of a measurement of replicas.
 
 use cleave_common::statistics::{Difference, OBSERVATIONS_MIN, Test, Verdict};
+use cleave_report::format::percent;
 
 use super::{Block, Run, dedicated};
 use crate::node::side::Side;
 use crate::reports::plan::{Measurement, RunPlan};
+use crate::reports::report::warnings::ERRORS_MAX;
 use crate::reports::report::{PlacementResult, Report};
 use crate::reports::scale::{
     CpuShare, DedicatedCores, RatioAnswer, ScaleComparison, ScaleReport, ThroughputRatio, VARIANTS, Variant,
@@ -19,16 +21,14 @@ impl Run<'_> {
     /// Evaluates the complete rounds.
     pub(super) fn report(mut self) -> Report {
         let rounds = self.rounds.len();
-        if rounds < OBSERVATIONS_MIN {
-            self.driver.notes.push(format!(
-                "a confidence interval needs {OBSERVATIONS_MIN} complete rounds, and this run has {rounds}; allow more time"
-            ));
-        }
-
         let options = self.driver.options;
         let blocks: Vec<Vec<&Block>> = (0..VARIANTS.len())
             .map(|side| self.rounds.iter().map(|round| &round[side]).collect())
             .collect();
+        self.driver
+            .notes
+            .extend(doubt(&blocks[Variant::OneOfEach as usize]));
+
         let variants = results(&self.sides, &blocks);
         let scaled = &variants[Variant::OneHandler as usize];
         let scale = ScaleReport {
@@ -59,6 +59,29 @@ impl Run<'_> {
     }
 }
 
+/// Says why these blocks do not show the CPU time that a request needs in each process. A failed request costs the first
+/// handlers on its way as much as any other, and the later ones nothing.
+fn doubt(blocks: &[&Block]) -> Option<String> {
+    let errors: u64 = blocks.iter().map(|block| block.errors).sum();
+    let answered: u64 = blocks.iter().map(|block| block.answered).sum();
+    let failed_share = errors as f64 / (errors + answered) as f64;
+
+    if failed_share > ERRORS_MAX {
+        Some(format!(
+            "the bottleneck is not known, because {} of the requests failed with one process per handler; use fewer --users",
+            percent(failed_share)
+        ))
+    } else if blocks.len() < OBSERVATIONS_MIN {
+        Some(format!(
+            "the bottleneck and the confidence intervals need {OBSERVATIONS_MIN} complete rounds, and this run has {}; \
+             allow more time",
+            blocks.len()
+        ))
+    } else {
+        None
+    }
+}
+
 /// Returns the result of each variant.
 fn results(sides: &[Side], blocks: &[Vec<&Block>]) -> [VariantResult; VARIANTS.len()] {
     VARIANTS.map(|variant| VariantResult {
@@ -74,6 +97,10 @@ fn dedicated_cores(
     blocks: &[Vec<&Block>],
     omitted: Option<usize>,
 ) -> Option<DedicatedCores> {
+    if doubt(&blocks[Variant::OneOfEach as usize]).is_some() {
+        return None;
+    }
+
     let demands = |variant: Variant| dedicated::demands(&rounds::without(&blocks[variant as usize], omitted));
     if matches!(variant, Variant::Unsplit | Variant::Monolith) {
         let scaled = dedicated_cores(Variant::OneHandler, blocks, omitted)?;
@@ -160,6 +187,10 @@ impl ThroughputRatio {
 }
 
 fn cpu_shares(blocks: &[&Block]) -> Vec<CpuShare> {
+    if doubt(blocks).is_some() {
+        return Vec::new();
+    }
+
     let demands = dedicated::demands(blocks);
     let total: f64 = demands.iter().map(|demand| demand.seconds).sum();
     let shares = demands.into_iter().map(|demand| CpuShare {
@@ -196,14 +227,16 @@ mod tests {
         (0..6).map(block).collect()
     }
 
-    fn evaluated() -> (Vec<VariantResult>, Vec<ScaleComparison>) {
+    fn evaluated(one_of_each: Vec<Block>) -> (Vec<VariantResult>, Vec<ScaleComparison>) {
+        let count = one_of_each.len();
         let all = [
             rounds(0, 0),
-            rounds(1, 1),
+            one_of_each,
             rounds(2, 1),
             rounds(2, 2),
             rounds(0, 0),
-        ];
+        ]
+        .map(|blocks| blocks[..count].to_vec());
         let blocks: Vec<Vec<&Block>> = all.iter().map(|blocks| blocks.iter().collect()).collect();
         let sides = VARIANTS.map(|variant| Side {
             name: format!("{variant:?}"),
@@ -216,7 +249,7 @@ mod tests {
 
     #[test]
     fn replicas_of_the_busy_handler_serve_more_per_core() {
-        let (variants, comparisons) = evaluated();
+        let (variants, comparisons) = evaluated(rounds(1, 1));
         let [one, everything] = [Variant::OneHandler, Variant::Everything]
             .map(|variant| variants[variant as usize].dedicated.clone().unwrap());
         // Both serve 1,000 requests/s: home needs one core, the handlers three or four.
@@ -236,11 +269,30 @@ mod tests {
 
     #[test]
     fn one_process_is_compared_at_the_same_throughput() {
-        let (variants, comparisons) = evaluated();
+        let (variants, comparisons) = evaluated(rounds(1, 1));
         let unsplit = variants[0].dedicated.clone().unwrap();
         assert!((unsplit.throughput_per_s - 1000.0).abs() < 1e-6, "{unsplit:?}");
         assert!((unsplit.cores - 1.0).abs() < 1e-6, "{unsplit:?}");
         assert_eq!(comparisons[0].dedicated.answer, RatioAnswer::Lower);
+    }
+
+    #[test]
+    fn few_or_failing_rounds_name_no_bottleneck() {
+        let mut failing = rounds(1, 1);
+        failing[0].errors = 700;
+
+        for (blocks, reason) in [
+            (failing, "requests failed"),
+            (rounds(1, 1)[..1].to_vec(), "this run has 1"),
+        ] {
+            let one_of_each: Vec<&Block> = blocks.iter().collect();
+            assert!(doubt(&one_of_each).unwrap().contains(reason));
+            assert_eq!(cpu_shares(&one_of_each), []);
+
+            let (variants, comparisons) = evaluated(blocks);
+            assert!(variants.iter().all(|variant| variant.dedicated.is_none()));
+            assert!(comparisons.iter().all(|one| one.dedicated.ratio.is_none()));
+        }
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::reports::changed_answers;
 /// Share of the machine's CPU time from which on other processes disturb a run.
 pub(crate) const OTHERS_MAX: f64 = 0.4;
 /// Largest share of failed requests without a warning.
-const ERRORS_MAX: f64 = 0.01;
+pub(crate) const ERRORS_MAX: f64 = 0.01;
 /// Largest number of cold starts per call without a warning.
 const COLD_STARTS_MAX: f64 = 0.01;
 /// Most changes of the node that a warning names.

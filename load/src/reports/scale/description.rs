@@ -56,10 +56,15 @@ fn against(report: &ScaleReport, other: &VariantResult) -> Option<String> {
 
 /// Returns the measured table, and then the details.
 pub(in crate::reports) fn sections(report: &ScaleReport) -> Vec<Section> {
-    let details = [dedicated(report), comparisons(report), cpu_shares(report)];
+    let has_shares = !report.cpu_shares.is_empty();
+    let details = [
+        has_shares.then(|| dedicated(report)),
+        Some(comparisons(report)),
+        has_shares.then(|| cpu_shares(report)),
+    ];
     [measured(report)]
         .into_iter()
-        .chain(details.map(Section::into_detail))
+        .chain(details.into_iter().flatten().map(Section::into_detail))
         .collect()
 }
 
