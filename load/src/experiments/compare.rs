@@ -141,7 +141,7 @@ pub async fn run(compare: &Compare, lease: &Lease) -> anyhow::Result<Report> {
 /// Tells the user if no side has the transport settings with which the node runs.
 async fn announce_unused_network(compare: &Compare, driver: &Driver<'_>) -> anyhow::Result<()> {
     let status = driver.api.placement().await.context("read the placement")?;
-    let network = status.of_operator().transport_options();
+    let network = status.desired.transport_options();
     let is_plain = |side: &Side| side.placement.transport_options().is_empty();
     if !network.is_empty() && compare.sides.iter().all(is_plain) {
         (driver.sink)(&Event::Notice(format!(

@@ -59,7 +59,7 @@ pub async fn run(options: &Options, plan: &ScalePlan, lease: &Lease) -> anyhow::
     let handlers = Vec::from_iter(status.handlers.keys().cloned());
     plan.check(&handlers)?;
 
-    let sides = VARIANTS.map(|variant| plan.side(variant, &handlers, status.of_operator()));
+    let sides = VARIANTS.map(|variant| plan.side(variant, &handlers, &status.desired));
     let operations = options.scenario.operations.len();
     let mut run = Run {
         plan,

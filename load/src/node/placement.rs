@@ -39,7 +39,7 @@ impl<'l> PlacementSwitch<'l> {
             lease,
             api: api.clone(),
             sides: sides.to_vec(),
-            found: status.of_operator().clone(),
+            found: status.desired.clone(),
             emulates_only_between_handlers: true,
             active: None,
             has_children: has_children(&status.desired),

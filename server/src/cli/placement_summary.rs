@@ -24,11 +24,6 @@ pub fn summary(status: &PlacementStatus) -> String {
     if let Some(error) = &status.error {
         lines.push(format!("error: {error}"));
     }
-    if let Some(covered) = &status.covered {
-        lines.push(format!(
-            "note: an experiment has set it; afterwards, the placement is {covered} again"
-        ));
-    }
     let edges = status.desired.edges.iter();
     lines.extend(edges.map(|(edge, options)| format!("edge {edge}: {options}")));
     lines.extend(status.notes.iter().map(|note| format!("note: {note}")));
@@ -106,7 +101,6 @@ mod tests {
         };
         PlacementStatus {
             generation,
-            covered: None,
             actual_generation: generation,
             desired: placement.clone(),
             actual: placement.clone(),

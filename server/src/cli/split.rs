@@ -30,7 +30,7 @@ impl Deployment {
 
         // The node keeps the place of a removed handler, in case that it comes back.
         let exists = |name: &HandlerName| handlers.items.iter().any(|handler| handler.name == *name);
-        let mut placement = status.of_operator().clone();
+        let mut placement = status.desired.clone();
         placement.edges.retain(|edge, _| exists(&edge.caller));
         placement.groups.iter_mut().for_each(|group| group.retain(exists));
         placement.groups.retain(|group| !group.is_empty());
@@ -40,7 +40,7 @@ impl Deployment {
 
         Ok(Self {
             placement,
-            is_settled: status.settled && status.covered.is_none(),
+            is_settled: status.settled,
             handlers: handlers.items,
         })
     }

@@ -111,11 +111,7 @@ fn text(summary: &Summary, server: &str) -> String {
     text.push('\n');
 
     if let Some(experiment) = &status.experiment {
-        text.push_str(&format!("Experiment: {}\n", escape(&experiment.to_string())));
-        if let Some(covered) = &summary.placement.covered {
-            text.push_str(&format!("After it, the placement is {covered} again.\n"));
-        }
-        text.push('\n');
+        text.push_str(&format!("Experiment: {}\n\n", escape(&experiment.to_string())));
     }
 
     text.push_str(if summary.attention.is_empty() {

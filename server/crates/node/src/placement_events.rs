@@ -53,7 +53,6 @@ mod tests {
         };
         let mut status = PlacementStatus {
             generation: 2,
-            covered: None,
             actual_generation: 2,
             desired: placement.clone(),
             actual: placement.clone(),

@@ -20,11 +20,10 @@ pub mod reconciler;
 pub mod routes;
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
 
 use cleave_protocol::api::placement::{Accepted, Mode, Placement, PlacementStatus};
-use cleave_protocol::{HandlerName, NodeName, suggest};
+use cleave_protocol::{HandlerName, NodeName, SideId, suggest};
 use tokio::sync::watch;
 
 use plan::Member;
@@ -55,10 +54,8 @@ pub enum Error {
 pub(crate) struct DesiredState {
     generation: u64,
     placement: Placement,
-    /// The operator's placement, while `placement` is that of an experiment.
-    covered: Option<Placement>,
-    /// The latest consecutive generations that experiments have requested.
-    experiment_generations: Range<u64>,
+    /// The side of an experiment to which the nodes belong. The home node runs none of its handlers.
+    side: Option<SideId>,
     inventory: Arc<Inventory>,
     machines: Arc<MachineSet>,
     /// Number of occasions on which nodes could move for a better balance: new placements and new machines.
@@ -94,23 +91,15 @@ impl DesiredState {
         self.machines.restrict(members)
     }
 
-    /// Replaces the placement if it is valid, and returns the earlier one.
-    fn replace_placement(&mut self, mut placement: Placement) -> Result<Placement, Vec<PlanError>> {
+    /// Replaces the placement if it is valid.
+    fn replace_placement(&mut self, mut placement: Placement) -> Result<(), Vec<PlanError>> {
         placement.resolve_edges(&self.inventory.edges);
         plan::plan(&placement, &self.known_members(), self.machines.children_max())?;
         self.inventory.check_replicas(&placement)?;
 
         self.balance_count += 1;
-        Ok(std::mem::replace(&mut self.placement, placement))
-    }
-
-    /// Marks the generation that is being created as that of an experiment.
-    fn count_experiment_generation(&mut self) {
-        let next = self.generation + 1;
-        if self.experiment_generations.end != next {
-            self.experiment_generations.start = next;
-        }
-        self.experiment_generations.end = next + 1;
+        self.placement = placement;
+        Ok(())
     }
 }
 
@@ -143,11 +132,44 @@ impl PlacementController {
     /// Creates a controller that requests `start` as generation 1. `file` is the placement in `cleave.toml`, which the
     /// status reports.
     pub fn channel(file: Placement, start: Placement, inventory: Inventory) -> (Self, ReconcilerInput) {
-        let status = PlacementStatus {
+        let desired = DesiredState {
             generation: 1,
+            placement: start,
+            side: None,
+            inventory: Arc::new(inventory),
+            machines: Arc::default(),
+            balance_count: 0,
+            restarts: BTreeMap::new(),
+        };
+        Self::requesting(desired, file)
+    }
+
+    /// Creates the controller of an experiment's side, on the machines that are ready now. Fails if the placement is
+    /// invalid.
+    pub fn of_side(
+        &self,
+        side: SideId,
+        placement: Placement,
+        inventory: Inventory,
+    ) -> Result<(Self, ReconcilerInput), Error> {
+        let mut desired = DesiredState {
+            generation: 1,
+            side: Some(side),
+            inventory: Arc::new(inventory),
+            restarts: BTreeMap::new(),
+            ..self.desired.borrow().clone()
+        };
+        desired
+            .replace_placement(placement)
+            .map_err(|refusals| Error::Rejected { refusals })?;
+        Ok(Self::requesting(desired, self.status.borrow().file.clone()))
+    }
+
+    fn requesting(desired: DesiredState, file: Placement) -> (Self, ReconcilerInput) {
+        let status = PlacementStatus {
+            generation: desired.generation,
             actual_generation: 0,
-            desired: start.clone(),
-            covered: None,
+            desired: desired.placement.clone(),
             actual: Placement::default(),
             settled: false,
             file,
@@ -156,16 +178,7 @@ impl PlacementController {
             without_machine: Vec::new(),
             error: None,
         };
-        let (desired, desired_receiver) = watch::channel(DesiredState {
-            generation: 1,
-            placement: start,
-            covered: None,
-            experiment_generations: 0..0,
-            inventory: Arc::new(inventory),
-            machines: Arc::default(),
-            balance_count: 0,
-            restarts: BTreeMap::new(),
-        });
+        let (desired, desired_receiver) = watch::channel(desired);
         let (status, status_receiver) = watch::channel(status);
         let (routed, routed_receiver) = watch::channel(Arc::default());
         let controller = Self {
@@ -191,35 +204,8 @@ impl PlacementController {
             if keep.edges {
                 placement.edges = desired.placement.edges.clone();
             }
-            desired.replace_placement(placement).map(drop)
+            desired.replace_placement(placement)
         })
-    }
-
-    /// Lays the placement of an experiment over the operator's, until [`Self::uncover`] or any request of the operator.
-    pub fn cover(&self, placement: Placement) -> Result<Accepted, Error> {
-        self.update(|desired| {
-            desired.covered = Some(desired.replace_placement(placement)?);
-            desired.count_experiment_generation();
-            Ok(())
-        })
-    }
-
-    /// Returns to the operator's placement, if an experiment covers it.
-    pub fn uncover(&self) {
-        self.desired.send_if_modified(|desired| {
-            let Some(placement) = desired.covered.take() else {
-                return false;
-            };
-            desired.placement = placement;
-            desired.count_experiment_generation();
-            desired.generation += 1;
-            true
-        });
-    }
-
-    /// Returns true if the beginning, a step or the end of a recent experiment has caused this generation.
-    pub fn is_of_experiment(&self, generation: u64) -> bool {
-        self.desired.borrow().experiment_generations.contains(&generation)
     }
 
     /// Sets the number of replicas of some handlers, and keeps everything else.
@@ -237,7 +223,7 @@ impl PlacementController {
         })
     }
 
-    /// Fails if the operator's placement would need more child nodes for these handlers than the machines can run.
+    /// Fails if the placement would need more child nodes for these handlers than the machines can run.
     pub fn check_room(&self, handlers: Vec<HandlerName>) -> Result<(), PlanError> {
         let member = |name| Member {
             name,
@@ -248,7 +234,7 @@ impl PlacementController {
         let members = desired
             .machines
             .restrict(handlers.into_iter().map(member).collect());
-        let placement = desired.covered.as_ref().unwrap_or(&desired.placement);
+        let placement = &desired.placement;
 
         let (_, mut errors) = plan::plan_best_effort(placement, &members, desired.machines.children_max());
         errors.pop().map_or(Ok(()), Err)
@@ -280,8 +266,7 @@ impl PlacementController {
         })
     }
 
-    /// Changes the desired state and increments its generation, unless `change` fails. That starts from the operator's
-    /// placement.
+    /// Changes the desired state and increments its generation, unless `change` fails.
     fn update(
         &self,
         change: impl FnOnce(&mut DesiredState) -> Result<(), Vec<PlanError>>,
@@ -290,9 +275,6 @@ impl PlacementController {
         let mut generation = 0;
         self.desired.send_if_modified(|desired| {
             let mut changed = desired.clone();
-            if let Some(placement) = changed.covered.take() {
-                changed.placement = placement;
-            }
             outcome = change(&mut changed);
 
             if outcome.is_ok() {
@@ -311,6 +293,11 @@ impl PlacementController {
         }
     }
 
+    /// Returns the deployed handlers.
+    pub fn inventory(&self) -> Arc<Inventory> {
+        Arc::clone(&self.desired.borrow().inventory)
+    }
+
     /// Replaces the list of deployed handlers. Unchanged handlers are not affected. A new version of a handler is
     /// announced with the next routes.
     pub fn set_inventory(&self, inventory: Inventory) {
@@ -318,9 +305,7 @@ impl PlacementController {
             if *desired.inventory == inventory {
                 return false;
             }
-            for placement in desired.covered.iter_mut().chain([&mut desired.placement]) {
-                placement.resolve_edges(&inventory.edges);
-            }
+            desired.placement.resolve_edges(&inventory.edges);
             desired.inventory = Arc::new(inventory);
             true
         });
@@ -347,7 +332,6 @@ impl PlacementController {
             // Accepted, but not yet seen by the reconciler.
             status.generation = desired.generation;
             status.desired = desired.placement.clone();
-            status.covered.clone_from(&desired.covered);
             status.settled = false;
             status.error = None;
         }

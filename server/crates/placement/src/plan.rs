@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_protocol::api::handlers::{Handler, ImportKind, Remotability};
 use cleave_protocol::api::placement::{Mode, Placement, REPLICAS_MAX};
-use cleave_protocol::{FunctionPath, HandlerName, MachineName, NodeName, suggest};
+use cleave_protocol::{FunctionPath, HandlerName, MachineName, NodeName, SideId, suggest};
 
 use super::machines::common_machines;
 
@@ -110,6 +110,25 @@ impl Plan {
         let (removed, remaining) = self.nodes.into_iter().partition(|node| down.contains(&node.name));
         self.nodes = remaining;
         self.move_to_home(removed);
+        self
+    }
+
+    /// Returns the plan with the node names of an experiment's side, if there is one. A further child node then runs the
+    /// handlers of the home node.
+    #[must_use]
+    pub fn in_side(mut self, side: Option<SideId>) -> Self {
+        let Some(side) = side else { return self };
+        self.nodes.retain(|node| !node.handlers.is_empty());
+        for node in &mut self.nodes {
+            node.name = node.name.in_side(side);
+        }
+        self.nodes.sort();
+
+        let home = NodeSpec {
+            name: NodeName::home(),
+            handlers: Vec::new(),
+        };
+        self.nodes.insert(0, home);
         self
     }
 

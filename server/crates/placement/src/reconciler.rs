@@ -251,7 +251,8 @@ impl<F: NodeManager> Reconciler<F> {
         let to_restart = self.nodes_to_restart(&desired, &planned.plan);
         let plan = planned
             .plan
-            .with_nodes_down(&to_restart.keys().cloned().collect());
+            .with_nodes_down(&to_restart.keys().cloned().collect())
+            .in_side(desired.side);
         let is_running = |spec: &&NodeSpec| {
             let node = self.serving.get(&spec.name);
             node.is_some_and(|node| node.spec == **spec)

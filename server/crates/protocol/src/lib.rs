@@ -43,8 +43,8 @@ pub use error::{CallError, ErrorCode};
 pub use grants::{FolderGrant, Grants, HostGrant};
 pub use invalid_input::InvalidInput;
 pub use name::{
-    DatabaseName, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName, QueueName, TypeHash,
-    edge_name,
+    DatabaseName, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName, QueueName, SideId,
+    TypeHash, edge_name,
 };
 pub use span::{CalleeStages, CallerStages, Span, SpanKind, SpanStatus};
 pub use suggest::{did_you_mean, suggest};

@@ -112,7 +112,7 @@ name!(
 );
 name!(
     /// Name of a node, which is a `cleave` process: `catalog` on home's machine, `catalog@b` on the machine `b`. The
-    /// agent of that machine, which starts its other nodes, is `@b`.
+    /// agent of that machine, which starts its other nodes, is `@b`. A node of an experiment's side is `side-7.catalog`.
     NodeName,
     "a node name",
     is_node,
@@ -148,11 +148,23 @@ name!(
     "write `namespace:package/interface`, with `@1.2.3` after it if it has a version"
 );
 
+/// Number of a side of an experiment. A home node counts them from its start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+pub struct SideId(pub u32);
+
+impl fmt::Display for SideId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{SIDE_PREFIX}{}", self.0)
+    }
+}
+
 /// Names that the platform itself uses as caller or callee.
 pub const RESERVED: [&str; 5] = ["home", "ingress", "cli", "queue", "state"];
 
 const DATABASE_PREFIX: &str = "db:";
 const SERVICE_PREFIX: &str = "grpc:";
+const SIDE_PREFIX: &str = "side-";
 const TCP_PREFIX: &str = "tcp:";
 
 /// Returns a name of the platform. It is allocated once, because calls need it.
@@ -258,6 +270,26 @@ impl NodeName {
             return Self(name.into());
         }
         Self(format!("{name}@{machine}").into())
+    }
+
+    /// Returns the side of an experiment to which the node belongs, or `None` for a node of the operator.
+    pub fn side(&self) -> Option<SideId> {
+        split_side(&self.0).map(|(side, _)| side)
+    }
+
+    /// Returns the name that this node has in a side. An agent belongs to none.
+    #[must_use]
+    pub fn in_side(&self, side: SideId) -> Self {
+        if self.is_agent() {
+            return self.clone();
+        }
+        Self(format!("{side}.{}", self.without_side()).into())
+    }
+
+    /// Returns the name that this node would have in the operator's placement.
+    #[must_use]
+    pub fn without_side(&self) -> Self {
+        split_side(&self.0).map_or_else(|| self.clone(), |(_, name)| Self(name.into()))
     }
 }
 
@@ -396,8 +428,17 @@ fn is_address_char(c: char) -> bool {
     c.is_ascii_lowercase() || c.is_ascii_digit() || "-_.:*[]".contains(c)
 }
 
-/// Accepts `plain`, `plain@plain` and `@plain`.
+/// Splits `side-7.catalog` into the side and the rest.
+fn split_side(text: &str) -> Option<(SideId, &str)> {
+    let (number, name) = text.strip_prefix(SIDE_PREFIX)?.split_once('.')?;
+    // Each side has one spelling, and no agent has a side.
+    let is_valid = !number.starts_with(['0', '+']) && !name.starts_with('@');
+    Some((SideId(number.parse().ok()?), name)).filter(|_| is_valid)
+}
+
+/// Accepts `plain` and `plain@plain`, also after a side, and `@plain`.
 fn is_node(text: &str) -> bool {
+    let text = split_side(text).map_or(text, |(_, name)| name);
     match text.split_once('@') {
         Some((name, machine)) => (name.is_empty() || is_plain(name)) && is_plain(machine),
         None => is_plain(text),
@@ -502,6 +543,28 @@ mod tests {
             "Catalog@b",
             "catalog@B",
             "2@b",
+        ] {
+            assert!(NodeName::parse(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn node_names_contain_their_side() {
+        let catalog = NodeName::parse("catalog@b").unwrap();
+        let of_side = catalog.in_side(SideId(7));
+        assert_eq!(NodeName::parse("side-7.catalog@b"), Ok(of_side.clone()));
+        assert_eq!((of_side.side(), catalog.side()), (Some(SideId(7)), None));
+        assert_eq!(of_side.machine(), catalog.machine());
+        assert_eq!(of_side.without_side(), catalog);
+        assert_eq!(NodeName::parse("side-7").unwrap().side(), None);
+
+        for bad in [
+            "side-7.",
+            "side-07.a",
+            "side-.a",
+            "side-7.@b",
+            "side-1.side-2.a",
+            "a.b",
         ] {
             assert!(NodeName::parse(bad).is_err(), "{bad}");
         }

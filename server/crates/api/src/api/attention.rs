@@ -84,9 +84,7 @@ fn about_stores(faults: Vec<StoreFault>, listing: &QueueListing) -> Vec<Concern>
 fn about_placement(placement: &PlacementStatus) -> Option<Concern> {
     let state = match &placement.error {
         Some(error) => error,
-        None if placement.generation != placement.actual_generation && placement.covered.is_none() => {
-            "in progress"
-        }
+        None if placement.generation != placement.actual_generation => "in progress",
         None => return None,
     };
     let text = format!("{state}; see `cleave place`");

@@ -127,7 +127,7 @@ async fn store_placement(placement: PlacementController, store: ClusterStore) {
     loop {
         changes.borrow_and_update();
         let status = placement.status();
-        let requested = Some(status.of_operator().clone()).filter(|placement| *placement != status.file);
+        let requested = Some(status.desired.clone()).filter(|placement| *placement != status.file);
         let change = |data: &mut ClusterData| {
             data.placement = requested.clone();
             Ok(())

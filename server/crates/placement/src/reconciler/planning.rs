@@ -37,7 +37,7 @@ impl DesiredNodes {
         notes.extend(ineffective_settings(placement, plan, &desired.inventory));
         notes.extend(machines::notes(placement, plan, &desired.machines));
         Self {
-            places: routes::nodes_by_handler(&plan.nodes),
+            places: routes::nodes_by_handler(&plan.clone().in_side(desired.side).nodes),
             notes,
         }
     }
@@ -63,7 +63,7 @@ impl<F: NodeManager> Reconciler<F> {
         let existing: Vec<NodeName> = pending
             .chain(self.serving.keys())
             .chain(restarting)
-            .cloned()
+            .map(NodeName::without_side)
             .collect();
         let (plan, waiting) = machines::assign(plan, &desired.machines, &existing, may_move);
         let running: Vec<NodeSpec> = self.serving.values().map(|node| node.spec.clone()).collect();

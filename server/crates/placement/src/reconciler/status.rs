@@ -48,7 +48,6 @@ impl<F: NodeManager> Reconciler<F> {
                 generation: desired.generation,
                 actual_generation,
                 desired: desired.placement,
-                covered: desired.covered,
                 actual: self
                     .applied
                     .as_ref()

@@ -318,10 +318,12 @@ endpoints! {
     /// Renews a lease, and returns what has happened to the node meanwhile.
     RENEW_EXPERIMENT: PATCH "/experiments/{id}", Operate, body experiments::ExperimentProgress
         => experiments::Experiment;
-    /// Replaces the settings of an experiment. All but the placement are applied when it responds.
+    /// Starts a side, or replaces its settings. All but the placement are applied when it responds.
     SET_OVERLAY: PUT "/experiments/{id}/overlay", Operate, body experiments::Overlay
-        => placement::Accepted as 202;
-    /// Ends a lease, and responds when the settings of the operator apply again.
+        => experiments::Side as 202;
+    /// Lists the sides of a comparison, the oldest first.
+    SIDES: GET "/experiments/{id}/sides", Operate => Page<experiments::Side>;
+    /// Ends a lease, and responds when the processes of its sides have ended.
     END_EXPERIMENT: DELETE "/experiments/{id}", Operate => experiments::Experiment;
 
     ["Machines"]

@@ -1,6 +1,7 @@
-//! `experiments`: the lease with which a load generator tells a node that it measures, and changes the node meanwhile.
+//! `experiments`: the lease with which a load generator tells a node that it measures, and the sides of a comparison.
 //!
-//! The settings of an experiment lie over those of the operator. They are never stored, and end with the lease.
+//! A side runs all handlers in processes of its own, beside those of the operator, which it never changes. Sides are not
+//! stored, and end with the lease.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,12 +10,17 @@ use serde::{Deserialize, Serialize};
 
 use super::edges::Delivery;
 use super::faults::HandlerFault;
-use super::placement::Placement;
+use super::nodes::Node;
+use super::placement::{Placement, PlacementStatus};
 use crate::edge::pattern::EdgePattern;
-use crate::name::HandlerName;
+use crate::name::{HandlerName, SideId};
 
 /// Time after its last renewal at which a lease expires, in ms.
 pub const LEASE_MS: u64 = 10_000;
+/// Maximum number of sides of one experiment.
+pub const SIDES_MAX: usize = 32;
+/// Request header with the token of the side that must serve the request. No handler gets it.
+pub const SIDE_HEADER: &str = "cleave-side";
 
 /// What an experiment needs of the node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +30,7 @@ pub enum ExperimentKind {
     /// It changes nothing, goes on after a change of the operator, and can run beside other load tests.
     #[default]
     LoadTest,
-    /// It has the node alone, and may set an overlay. A change of the operator ends it.
+    /// It excludes other experiments, and may have sides. A change of the operator ends it.
     Comparison,
 }
 
@@ -43,7 +49,7 @@ pub struct NewExperiment {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ExperimentProgress {
-    /// What the experiment does now, such as `apart, round 2 of 6`.
+    /// What the experiment does now, such as `warming up`.
     pub progress: String,
 }
 
@@ -97,11 +103,14 @@ pub struct OutsideChange {
     pub text: String,
 }
 
-/// `PUT experiments/{id}/overlay`: all settings of an experiment. What is absent is as the operator has set it.
+/// `PUT experiments/{id}/overlay`: all settings of one side. What is absent is as the operator has set it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Overlay {
+    /// Name of the side, such as `apart+uds`. A new name starts a side. Another placement replaces it with a new one.
+    pub side: String,
+    /// Handlers that it leaves on the home node run in the side's node `side-N.home`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
     /// True if the emulated network of `placement` leaves out the ingress, the state and the queues.
@@ -115,7 +124,23 @@ pub struct Overlay {
     /// An injected fault, in place of the operator's fault with the same target.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fault: Option<HandlerFault>,
-    /// A handler whose process is killed, and starts again only when no overlay names it. Of replicas, it is the first.
+    /// A handler whose process is killed, and starts again only when the overlay no longer names it. Of replicas, it is the first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub killed: Option<HandlerName>,
+}
+
+/// One way to run the handlers in a comparison.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Side {
+    /// `side` of its overlay.
+    pub name: String,
+    /// The names of its nodes begin with `side-ID.`.
+    pub id: SideId,
+    /// A request with this value in the header `cleave-side` is served by the side.
+    pub token: String,
+    /// The nodes of its handlers. The side is ready when this is `settled`, and cannot become so if it has an `error`.
+    pub placement: PlacementStatus,
+    /// Its processes, without the home node.
+    pub nodes: Vec<Node>,
 }

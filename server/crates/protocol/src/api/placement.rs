@@ -249,9 +249,6 @@ pub struct PlacementStatus {
     pub actual_generation: u64,
     /// Requested placement.
     pub desired: Placement,
-    /// The operator's placement, while `desired` is that of an experiment.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub covered: Option<Placement>,
     /// Active placement.
     pub actual: Placement,
     /// True if the desired placement is active and every handler runs.
@@ -269,13 +266,6 @@ pub struct PlacementStatus {
     /// Reason why the last change failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-}
-
-impl PlacementStatus {
-    /// Returns the placement that the operator has requested. A change starts from this one, also during an experiment.
-    pub fn of_operator(&self) -> &Placement {
-        self.covered.as_ref().unwrap_or(&self.desired)
-    }
 }
 
 /// Current and desired nodes of a handler.

@@ -45,7 +45,7 @@ pub async fn change_placement(wanted: Value) -> Result<(), String> {
     let status = get(&endpoints::PLACEMENT).await?;
     check_open()?;
     if stored(PLACEMENT_KEY).is_empty() {
-        let before = serde_json::to_value(status.of_operator()).unwrap_or_default();
+        let before = serde_json::to_value(&status.desired).unwrap_or_default();
         store(PLACEMENT_KEY, &with_all_parts(before).to_string());
     }
     submit_placement(&with_all_parts(wanted)).await

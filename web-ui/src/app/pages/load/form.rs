@@ -142,8 +142,7 @@ fn scenario(form: RwSignal<LoadForm>, subject: Memo<&'static Subject>) -> AnyVie
 }
 
 fn current_placement(live: Live) -> Placement {
-    live.placement
-        .map_or_default(|status| status.of_operator().clone())
+    live.placement.map_or_default(|status| status.desired.clone())
 }
 
 /// Returns the equivalent command with its files while the form is valid.

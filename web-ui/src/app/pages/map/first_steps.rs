@@ -47,7 +47,7 @@ impl FirstSteps {
     pub fn start(view: MapState, traffic: Traffic, toggle: PlacementToggle) -> Self {
         let live = view.live;
         let is_split = Memo::new(move |_| {
-            toggle.placement_matches(&|placement| placement.of_operator().mode != Mode::Together)
+            toggle.placement_matches(&|placement| placement.desired.mode != Mode::Together)
         });
         let next = Memo::new(move |_| {
             let has_calls = live.edges.is_some_and(|edges| !edges.is_empty());
@@ -79,7 +79,7 @@ impl FirstSteps {
         Effect::new(move |_| live.new_traces.with(|traces| steps.note(traces.iter())));
 
         // An earlier trace does not show the new split.
-        let placement = Memo::new(move |_| live.placement.map(|status| status.of_operator().clone()));
+        let placement = Memo::new(move |_| live.placement.map(|status| status.desired.clone()));
         Effect::new(move |was_known: Option<bool>| {
             if was_known == Some(true) {
                 steps.crossing.set(None);
@@ -192,7 +192,7 @@ impl FirstSteps {
     fn compared(self) -> Option<(Placement, Placement)> {
         self.live
             .placement
-            .map(|status| self.traffic.compared(status.of_operator()))
+            .map(|status| self.traffic.compared(&status.desired))
     }
 
     /// Returns the classes of a step's button. That of the next step stands out.

@@ -43,7 +43,7 @@ impl PendingChange {
     /// Returns true if another placement was requested later. Its calls say nothing about this change.
     fn is_replaced(&self, status: &PlacementStatus) -> bool {
         let wanted = &self.wanted;
-        let desired = status.of_operator();
+        let desired = &status.desired;
         let is_same = (wanted.mode, &wanted.groups, wanted.transport_options())
             == (desired.mode, &desired.groups, desired.transport_options());
         status.generation > self.generation && !is_same
@@ -82,10 +82,10 @@ impl ChangeState {
 fn plan(view: MapState, status: &PlacementStatus, change: &Move) -> Option<(MovePrediction, Placement)> {
     let before = map::places(status);
     let after = map::apply_move(&before, change)?;
-    let wanted = map::to_placement(&after, status.of_operator());
+    let wanted = map::to_placement(&after, &status.desired);
     let prediction = view.costs.with(|costs| {
         let edges = costs.ready().map_or(&[][..], |costs| &costs.edges);
-        MovePrediction::new(edges, before, after, status.of_operator().transport_options())
+        MovePrediction::new(edges, before, after, status.desired.transport_options())
     });
     Some((prediction, wanted))
 }
@@ -106,10 +106,7 @@ pub fn prediction(view: MapState, change: &Move) -> String {
 pub fn apply_move(view: MapState, change: Move) {
     let planned = view.live.placement.with_untracked(|placement| {
         let status = placement.ready()?;
-        Some((
-            untrack(|| plan(view, status, &change))?,
-            status.of_operator().clone(),
-        ))
+        Some((untrack(|| plan(view, status, &change))?, status.desired.clone()))
     });
     let Some(((prediction, wanted), before)) = planned else {
         let text = format!("{} no longer exists", map::describe_move(&change));

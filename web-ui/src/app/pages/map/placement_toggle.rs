@@ -24,14 +24,13 @@ pub struct PlacementToggle {
 pub fn buttons(switch: PlacementToggle) -> AnyView {
     let PlacementToggle { live, requested, .. } = switch;
     Effect::new(move |_| {
-        let desired = live.placement.map(|placement| placement.of_operator().mode);
+        let desired = live.placement.map(|placement| placement.desired.mode);
         if desired == requested.get_untracked() {
             requested.set(None);
         }
     });
-    let has_groups = Memo::new(move |_| {
-        switch.placement_matches(&|placement| placement.of_operator().mode == Mode::Groups)
-    });
+    let has_groups =
+        Memo::new(move |_| switch.placement_matches(&|placement| placement.desired.mode == Mode::Groups));
     let groups = move || {
         has_groups.get().then(|| view! { <button data-action="groups" aria-pressed="true" title="Define groups in cleave.toml or with `cleave place FILE`">"Groups"</button> })
     };
@@ -79,7 +78,7 @@ impl PlacementToggle {
     fn button(self, mode: Mode, label: &'static str) -> AnyView {
         let pressed = move || {
             self.requested.get().map_or_else(
-                || self.placement_matches(&|placement| placement.of_operator().mode == mode),
+                || self.placement_matches(&|placement| placement.desired.mode == mode),
                 |requested| requested == mode,
             )
         };
@@ -90,7 +89,7 @@ impl PlacementToggle {
                 aria-pressed=move || pressed().to_string()
                 disabled=waiting
                 on:click=move |_| {
-                    if !self.placement_matches(&|placement| placement.of_operator().mode == mode && placement.settled) {
+                    if !self.placement_matches(&|placement| placement.desired.mode == mode && placement.settled) {
                         self.set_mode(mode);
                     }
                 }
@@ -106,9 +105,10 @@ impl PlacementToggle {
         self.requested.set(Some(mode));
         spawn_local(async move {
             // Keeps the transport options. The switch only changes which handlers share a node.
-            let transport = self.live.placement.with_untracked(|placement| {
-                placement.ready().map(|now| now.of_operator().transport_options())
-            });
+            let transport = self
+                .live
+                .placement
+                .with_untracked(|placement| placement.ready().map(|now| now.desired.transport_options()));
             let wanted = Placement {
                 mode,
                 ..Placement::default()

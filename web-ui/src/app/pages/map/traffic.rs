@@ -133,9 +133,7 @@ impl LastChange {
 pub fn card(live: Live, traffic: Traffic) -> AnyView {
     let settled = Memo::new(move |_| {
         live.placement.with(|placement| {
-            let status = placement
-                .ready()
-                .filter(|status| status.settled && status.covered.is_none())?;
+            let status = placement.ready().filter(|status| status.settled)?;
             Some(status.actual.clone())
         })
     });

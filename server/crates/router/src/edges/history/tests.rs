@@ -146,7 +146,6 @@ fn placement_status(handler: &str, node: &str) -> PlacementStatus {
     };
     PlacementStatus {
         generation: 1,
-        covered: None,
         actual_generation: 1,
         desired: Placement::default(),
         actual: Placement::default(),
