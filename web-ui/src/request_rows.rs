@@ -63,7 +63,7 @@ pub fn toggle(row: &mut RequestRow, is_chosen: bool) {
     row.is_unconfirmed = false;
 }
 
-/// Returns the paths of the pages that are chosen only by default. The node repeats them only if they have no effect.
+/// Returns the paths of the pages that are chosen only by default. The node sends them only if they have no effect.
 pub fn unconfirmed(rows: &[RequestRow]) -> Vec<String> {
     let by_default = rows.iter().filter(|row| row.is_chosen && row.is_unconfirmed);
     let paths = by_default.filter_map(|row| match row.text.parse() {
@@ -89,8 +89,8 @@ fn note(proposal: &Proposal) -> String {
     match proposal.source {
         ProposalSource::Served => format!("recent request{effects}; reached {handlers}"),
         ProposalSource::Called => format!("your call{effects}; reached {handlers}"),
-        ProposalSource::StartPage => format!("start page; may reach {handlers}"),
-        ProposalSource::Example => format!("made-up example, edit its values; may reach {handlers}"),
+        ProposalSource::StartPage => format!("start page{effects}; may reach {handlers}"),
+        ProposalSource::Example => format!("made-up example{effects}, edit its values; may reach {handlers}"),
     }
 }
 
@@ -172,8 +172,9 @@ mod tests {
         let proposals = [
             ("GET /refund", ProposalSource::Served, Effects::Possible),
             ("ledger refund", ProposalSource::Called, Effects::Possible),
-            ("GET /", ProposalSource::StartPage, Effects::Unknown),
-            ("ledger reset", ProposalSource::Example, Effects::Unknown),
+            ("GET /", ProposalSource::StartPage, Effects::None),
+            ("ledger reset", ProposalSource::Example, Effects::None),
+            ("GET /shop/", ProposalSource::StartPage, Effects::Unknown),
         ]
         .map(|(request, source, effects)| Proposal {
             request: request.to_owned(),

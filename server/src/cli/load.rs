@@ -162,7 +162,7 @@ pub struct LoadArgs {
     #[arg(skip)]
     allow: Vec<cleave_config::Allowed>,
 
-    /// Path of a GET request in the scenario that is repeated only if it has no effect; for the API of a node
+    /// Path of a GET request in the scenario that is sent only if it has no effect; for the API of a node
     #[arg(long, hide = true, value_name = "PATH")]
     unconfirmed: Vec<String>,
 

@@ -15,8 +15,8 @@
 //!
 //! To see how:
 //! - the owner needs no token: `access_guard/owner.rs`.
-//! - a node proposes requests for a load test: `recent_requests.rs`, then `api/proposals.rs`; `trace_effects.rs` says
-//!   which may be repeated.
+//! - a node proposes requests for a load test: `recent_requests.rs`, then `api/proposals.rs`; `trace_effects.rs` and
+//!   `handler_effects.rs` say which may be sent unasked.
 
 pub mod access;
 mod access_guard;
@@ -30,6 +30,7 @@ mod error;
 mod events;
 pub mod experiments;
 mod external_edge_cache;
+mod handler_effects;
 #[cfg(test)]
 mod heatmap_tests;
 #[cfg(test)]
@@ -100,7 +101,7 @@ use crate::load_tests::LoadTests;
 
 use access_guard::AccessGuard;
 use cleave_ingress::connections::{self, ClientKind};
-use cleave_ingress::{CallTokens, HomeState, Listener, WebsocketService};
+use cleave_ingress::{CallTokens, HomeState, IngressRoutes, Listener, WebsocketService};
 
 /// Shared state of the API.
 pub struct Context {
@@ -117,6 +118,8 @@ pub struct Context {
     /// What load tests can send without a scenario.
     pub recent_requests: Arc<RecentRequests>,
     pub call_tokens: Arc<CallTokens>,
+    /// Says which handlers such a request reaches.
+    pub ingress_routes: IngressRoutes,
     /// Leases of the load tests and comparisons that run, wherever they were started.
     pub experiments: Experiments,
     /// A recording of `cleave record`. If this folder exists, predictions are about it.

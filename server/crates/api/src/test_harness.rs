@@ -540,6 +540,7 @@ impl Harness {
             tasks: tasks.clone(),
             call_tokens: Arc::clone(&of_ingress.call_tokens),
             recent_requests: Arc::default(),
+            ingress_routes: of_ingress.ingress_routes.clone(),
             traces: traces.clone(),
             recording: folder.path().join("recording"),
             load_tests: load_tests(folder.path(), [&ingress, &ui], &clock, &tasks),

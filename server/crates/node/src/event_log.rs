@@ -72,6 +72,11 @@ impl EventLog {
         }
     }
 
+    /// Returns the time that an event would get now.
+    pub(super) fn now_ms(&self) -> u64 {
+        self.clock.now_ms()
+    }
+
     /// Records an event of a node.
     pub(super) fn record_node(&self, node: &NodeName, kind: EventKind, text: impl Into<String>) {
         self.record(kind, Some(node), None, text.into());

@@ -173,7 +173,7 @@ impl Entry {
     }
 
     fn activate_pending(&mut self, name: &HandlerName, event_log: &EventLog) {
-        let Some(newer) = self.pending_version.take() else {
+        let Some(mut newer) = self.pending_version.take() else {
             return;
         };
 
@@ -181,6 +181,8 @@ impl Entry {
         tracing::info!(handler = %name, version, "handler `{name}` has a new version");
         let text = format!("version {version} replaced the previous one");
         event_log.record_handler(name, EventKind::HandlerServes, text);
+        // Until now, traces were those of the previous version.
+        newer.since_unix_ms = event_log.now_ms();
         self.version = Some(newer);
     }
 

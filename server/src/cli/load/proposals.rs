@@ -43,10 +43,9 @@ pub(super) async fn usable(
         proposals.iter_mut().for_each(|one| one.effects = Effects::None);
     }
 
-    let mut served = proposals
+    let mut failure = proposals
         .iter()
-        .filter(|one| one.source == ProposalSource::Served);
-    let mut failure = served.find_map(|one| repeatable::refusal(&one.request.parse().ok()?, one.effects));
+        .find_map(|one| repeatable::refusal(&one.request.parse().ok()?, one.effects));
     for (source, origin) in [
         (ProposalSource::Served, "the node's recent requests"),
         (ProposalSource::StartPage, "the start pages of the web handlers"),

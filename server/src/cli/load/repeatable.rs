@@ -1,6 +1,7 @@
-//! Decides whether a request that the user has not named may be sent many times.
+//! Decides whether a request that the user has not named may be sent.
 //!
-//! It is sent once, and the node judges that trace. An earlier trace is not enough, because a handler may have changed since.
+//! The node says whether it is known to have no effect. Only then is it tried, and that trace is judged too: the request
+//! that the node remembers may have had a cookie, or found other data.
 
 use cleave_load::experiments::once;
 use cleave_load::experiments::run::Options;
@@ -20,18 +21,27 @@ pub(crate) enum Reach {
     Nothing,
 }
 
-/// Sends a request once. Returns the reason if it must not be repeated.
+/// Tries a request, if that is safe. Returns the reason if it must not be repeated.
 pub(super) async fn obstacle(
     server: &Client,
     target: &str,
     line: &RequestLine,
     reach: Reach,
 ) -> Result<Option<String>, Error> {
+    if let Some(reason) = ask_node(server, line, reach).await? {
+        return Ok(Some(reason));
+    }
+
     let scenario = Scenario::of_lines(std::slice::from_ref(line))?;
     let sent = once::run(Options::new(target, server, scenario)).await?;
     if let Some(reason) = sent.first_failure() {
         return Ok(Some(format!("`{}` failed: {reason}", line.name())));
     }
+    ask_node(server, line, reach).await
+}
+
+/// Returns the reason if the node does not know that a request has no effect.
+async fn ask_node(server: &Client, line: &RequestLine, reach: Reach) -> Result<Option<String>, Error> {
     if reach == Reach::Nothing {
         return Ok(None);
     }
@@ -47,15 +57,17 @@ pub(super) async fn obstacle(
     Ok(refusal(line, effects))
 }
 
-/// Says why a request with these effects is not repeated.
+/// Says why a request with these effects is not sent.
 pub(super) fn refusal(line: &RequestLine, effects: Effects) -> Option<String> {
     let reason = match effects {
         Effects::None => return None,
         Effects::Possible => "it may write data, send a message or call another host",
-        Effects::Unknown => "no complete trace shows that it only reads",
+        Effects::Unknown => {
+            "its handlers can change data, and no trace of their present versions shows that it only reads"
+        }
     };
     Some(format!(
-        "`{}` is repeated only if you choose it, because {reason}",
+        "`{}` is sent only if you choose it, because {reason}",
         line.name()
     ))
 }

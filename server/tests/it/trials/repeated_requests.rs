@@ -1,4 +1,4 @@
-//! Requests that the user has not named are repeated only if their traces show no effect.
+//! Requests that the user has not named are sent only if they are known to have no effect.
 
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::load_requests::{Effects, ProposalSource, RequestLine, scenario_for};
@@ -67,22 +67,50 @@ fn page_that_writes_in_another_process_is_not_repeated_and_one_with_a_token_is_n
     }
     assert_eq!(served(&home), [("GET /".to_owned(), Effects::None)]);
 
-    // Only the one try tells that the new version writes.
+    // The trace of `/` says nothing about the new version.
     deploy_counter(&home);
     home.place_apart();
+    assert_sends_nothing(&home, "no trace of their present versions", "0");
+
     home.ingress.send(Req::get("/refund"));
-    for command in ["load", "compare --split pricing", "load --split pricing"] {
-        let refused = run(&home, command).failed(1);
-        assert!(refused.stderr.contains("it may write data"), "{refused:?}");
-        assert_eq!(count(&home), "2");
-    }
+    assert_sends_nothing(&home, "it may write data", "1");
 
     run(&home, "load --target /refund --once").ok();
-    assert_eq!(count(&home), "3");
+    assert_eq!(count(&home), "2");
+}
+
+fn assert_sends_nothing(home: &Home, reason: &str, expected_count: &str) {
+    for command in ["load", "load --once", "compare --split pricing"] {
+        let refused = run(home, command).failed(1);
+        assert!(refused.stderr.contains(reason), "{refused:?}");
+        assert_eq!(count(home), expected_count);
+    }
 }
 
 #[test]
-fn start_page_that_the_web_ui_has_chosen_is_sent_only_once_if_it_writes() {
+fn start_page_without_a_trace_is_sent_only_if_its_handlers_cannot_write() {
+    let home = start();
+    run(&home, "load --once").ok();
+
+    let home = start();
+    deploy_counter(&home);
+    assert_sends_nothing(&home, "its handlers can change data", "0");
+}
+
+#[test]
+fn page_is_sent_if_its_handlers_can_write_but_its_trace_shows_that_they_do_not() {
+    let home = Home::with(&[]).start();
+    UserModules::Web.write(&home.folder(), 0);
+    run(&home, "deploy pricing.wasm kiosk.wasm").ok();
+    deploy_counter(&home);
+    run(&home, "load --once").failed(1);
+
+    home.ingress.send(Req::get("/"));
+    run(&home, "load --once").ok();
+}
+
+#[test]
+fn start_page_that_the_web_ui_has_chosen_is_not_sent_if_it_can_write() {
     let home = start();
     deploy_counter(&home);
 
@@ -96,5 +124,5 @@ fn start_page_that_the_web_ui_has_chosen_is_sent_only_once_if_it_writes() {
     });
 
     assert!(test.needs_scenario, "{test:?}");
-    assert_eq!(count(&home), "1");
+    assert_eq!(count(&home), "0");
 }

@@ -1,7 +1,8 @@
 //! `load-tests/proposals`: the requests with which some handlers can be measured.
 //!
 //! Requests that the node has served come first, and their traces say which handlers they reach and whether they have
-//! effects. For examples, imports and earlier calls say which they may reach.
+//! effects. For examples, imports and earlier calls say which they may reach. A request has no effects if a trace of the
+//! present versions shows that, or if its handlers have no means to cause any.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,6 +11,7 @@ use std::time::Duration;
 use axum::Extension;
 use cleave_call::json::example_arguments;
 use cleave_protocol::api::Page;
+use cleave_protocol::api::canaries::CanaryState;
 use cleave_protocol::api::handlers::{Export, Handler, HandlerState, NextStepKind};
 use cleave_protocol::api::load_requests::{
     CalledFunction, Effects, Proposal, ProposalSource, ProposalsQuery, RequestLine,
@@ -22,6 +24,7 @@ use super::extract::QueryParams;
 use super::map::parse_names;
 use super::{AppState, JsonResult, single_page};
 use crate::access_guard::Visitor;
+use crate::handler_effects::{Deployed, sends_http};
 use crate::recent_requests::RecentRequest;
 use crate::{ApiError, Context, trace_effects};
 
@@ -35,7 +38,19 @@ struct Candidate {
     line: RequestLine,
     source: ProposalSource,
     handlers: BTreeSet<HandlerName>,
-    effects: Effects,
+    /// What a trace of the present versions shows.
+    traced: Effects,
+    /// True if no handler that it can reach has the means for an effect.
+    is_harmless: bool,
+}
+
+impl Candidate {
+    fn effects(&self) -> Effects {
+        match self.traced {
+            Effects::Unknown if self.is_harmless => Effects::None,
+            traced => traced,
+        }
+    }
 }
 
 pub(super) async fn list(
@@ -43,12 +58,17 @@ pub(super) async fn list(
     Extension(visitor): Extension<Visitor>,
     QueryParams(query): QueryParams<ProposalsQuery>,
 ) -> JsonResult<Page<Proposal>> {
-    let mut handlers = app.home.handlers();
-    let with_data_folder = handlers
+    let all = app.home.handlers();
+    let canaries = app.home.canaries().into_iter();
+    let running = canaries.filter(|canary| canary.state == CanaryState::Running);
+    let deployed = Deployed::new(&all, running.map(|canary| canary.handler).collect());
+    let with_data_folder = all
         .iter()
         .filter(|handler| handler.grants.data_folder.is_some())
         .map(|handler| handler.name.clone())
         .collect();
+
+    let mut handlers = all.clone();
     handlers.retain(|handler| handler.state == HandlerState::Serving);
     let serving = BTreeSet::from_iter(handlers.iter().map(|handler| handler.name.clone()));
     let wanted = parse_names(query.handlers.as_deref().unwrap_or_default())?;
@@ -64,10 +84,10 @@ pub(super) async fn list(
     let mut candidates = Vec::new();
     for request in app.recent_requests.list(visitor.user_name()) {
         if matches!(request.line, RequestLine::Call { .. }) || is_asked(&request.line) {
-            candidates.push(of_recent(&app, request, &with_data_folder).await?);
+            candidates.push(of_recent(&app, request, &deployed, &with_data_folder).await?);
         }
     }
-    candidates.extend(examples(&app, &handlers));
+    candidates.extend(examples(&app, &handlers, &deployed));
     for candidate in &mut candidates {
         candidate.handlers.retain(|name| serving.contains(name));
         if let RequestLine::Call { called, .. } = &mut candidate.line {
@@ -97,7 +117,7 @@ fn select(mut candidates: Vec<Candidate>, wanted: &BTreeSet<HandlerName>) -> Vec
         let wanted = candidates.iter().filter(|one| is_wanted(one));
         wanted.map(|one| one.line.clone()).collect()
     };
-    let traced = lines_of(|one| one.source == ProposalSource::Served && one.effects != Effects::Unknown);
+    let traced = lines_of(|one| one.source == ProposalSource::Served && one.traced != Effects::Unknown);
     let start_pages = lines_of(|one| one.source == ProposalSource::StartPage);
     candidates.retain(|one| match one.source {
         ProposalSource::Served => traced.contains(&one.line) || !start_pages.contains(&one.line),
@@ -105,7 +125,7 @@ fn select(mut candidates: Vec<Candidate>, wanted: &BTreeSet<HandlerName>) -> Vec
     });
 
     candidates.retain(|candidate| !candidate.handlers.is_disjoint(wanted));
-    candidates.sort_by_key(|one| (one.source, one.effects, Reverse(one.handlers.len())));
+    candidates.sort_by_key(|one| (one.source, one.effects(), Reverse(one.handlers.len())));
     let mut names = BTreeSet::new();
     candidates.retain(|candidate| names.insert(candidate.line.to_string()));
 
@@ -115,7 +135,7 @@ fn select(mut candidates: Vec<Candidate>, wanted: &BTreeSet<HandlerName>) -> Vec
         request: candidate.line.to_string(),
         source: candidate.source,
         handlers: candidate.handlers.iter().cloned().collect(),
-        effects: candidate.effects,
+        effects: candidate.effects(),
     })
     .collect()
 }
@@ -147,27 +167,52 @@ async fn judge(
 async fn of_recent(
     context: &Context,
     request: RecentRequest,
+    deployed: &Deployed<'_>,
     with_data_folder: &BTreeSet<HandlerName>,
 ) -> Result<Candidate, ApiError> {
     let (spans, effects) = judge(context, &request, with_data_folder).await?;
+    let start_unix_ns = spans.iter().map(|span| span.start_unix_ns).min();
+    let start_unix_ms = start_unix_ns.unwrap_or_default() / 1_000_000;
+    // The callee of a queued call runs in another trace.
+    let handlers: BTreeSet<HandlerName> = spans
+        .into_iter()
+        .flat_map(|span| [Some(span.handler), span.peer])
+        .flatten()
+        .collect();
+
+    let entries = entries(context, &request.line);
+    let (shown, others): (Vec<&HandlerName>, Vec<&HandlerName>) = entries
+        .iter()
+        .partition(|entry| deployed.is_shown_by(entry, &handlers, start_unix_ms));
+    let is_present = !shown.is_empty() && others.iter().all(|entry| deployed.is_harmless(entry));
+
     Ok(Candidate {
         source: match request.line {
             RequestLine::Get(_) => ProposalSource::Served,
             RequestLine::Send { .. } | RequestLine::Call { .. } => ProposalSource::Called,
         },
         line: request.line,
-        // The callee of a queued call runs in another trace.
-        handlers: spans
-            .into_iter()
-            .flat_map(|span| [Some(span.handler), span.peer])
-            .flatten()
-            .collect(),
-        effects,
+        handlers,
+        traced: if is_present { effects } else { Effects::Unknown },
+        is_harmless: entries.iter().all(|entry| deployed.is_harmless(entry)),
     })
 }
 
+/// Returns the handlers that can get a request. A line does not say under which host name it is sent.
+fn entries(context: &Context, line: &RequestLine) -> BTreeSet<HandlerName> {
+    match line {
+        RequestLine::Get(path) | RequestLine::Send { path, .. } => context.ingress_routes.handlers_of(path),
+        RequestLine::Call { called, .. } => handler_of(called).parse().into_iter().collect(),
+    }
+}
+
+/// The owner of a proposed function is `HANDLER@INTERFACE`.
+fn handler_of(called: &CalledFunction) -> &str {
+    called.owner.split('@').next().unwrap_or_default()
+}
+
 /// Returns the start page and the functions of each handler.
-fn examples(context: &Context, handlers: &[Handler]) -> Vec<Candidate> {
+fn examples(context: &Context, handlers: &[Handler], deployed: &Deployed<'_>) -> Vec<Candidate> {
     let edges = context.edges.snapshot();
     let mut callees: BTreeMap<&HandlerName, Vec<&HandlerName>> = BTreeMap::new();
     for edge in &edges {
@@ -198,22 +243,19 @@ fn examples(context: &Context, handlers: &[Handler]) -> Vec<Candidate> {
             .take(PER_SOURCE_MAX)
             .map(|line| (line, ProposalSource::Example));
         let page = start_page(context, handler).map(|line| (line, ProposalSource::StartPage));
-        candidates.extend(page.into_iter().chain(calls).map(|(line, source)| Candidate {
-            line,
-            source,
-            handlers: reached.clone(),
-            effects: Effects::Unknown,
+        candidates.extend(page.into_iter().chain(calls).map(|(line, source)| {
+            Candidate {
+                is_harmless: entries(context, &line)
+                    .iter()
+                    .all(|entry| deployed.is_harmless(entry)),
+                line,
+                source,
+                handlers: reached.clone(),
+                traced: Effects::Unknown,
+            }
         }));
     }
     candidates
-}
-
-fn sends_http(handler: &Handler) -> bool {
-    let mut imported = handler
-        .imports
-        .iter()
-        .map(|import| import.interface.unversioned());
-    imported.any(|name| matches!(name, "wasi:http/outgoing-handler" | "wasi:http/client"))
 }
 
 fn reachable(
@@ -267,7 +309,7 @@ fn example_call(
 
 /// Leaves out the interface of `HANDLER@INTERFACE`, if the handler has only one function of this name.
 fn shorten(called: &mut CalledFunction, handlers: &[Handler]) {
-    let name = called.owner.split('@').next().unwrap_or_default();
+    let name = handler_of(called);
     let own = handlers.iter().filter(|handler| handler.name.as_str() == name);
     let functions = own
         .flat_map(|handler| &handler.exports)
@@ -302,7 +344,8 @@ mod tests {
             line: line.parse().unwrap(),
             source,
             handlers: names(handlers),
-            effects: Effects::None,
+            traced: Effects::None,
+            is_harmless: false,
         });
 
         let selected = select(candidates.into(), &names("pricer"));

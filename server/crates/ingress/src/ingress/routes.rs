@@ -238,6 +238,19 @@ impl IngressRoutes {
         paths.chain([format!("/~{handler}/")]).find(leads_there)
     }
 
+    /// Returns the handlers to which a path leads under any host name.
+    pub fn handlers_of(&self, path: &str) -> BTreeSet<HandlerName> {
+        let hosts = self
+            .routes
+            .iter()
+            .filter_map(|(pattern, _)| pattern.host.as_deref());
+        let handler_under = |host| match self.resolve(&path.parse().ok()?, host, "") {
+            Ok(Target::Handler { name, .. }) => Some(name),
+            _ => None,
+        };
+        hosts.chain([""]).filter_map(handler_under).collect()
+    }
+
     /// Returns true if the paths of a handler's requests begin with the prefix of their route.
     pub(super) fn keeps_prefix(&self, name: &HandlerName) -> bool {
         self.keep_prefix.contains(name)
@@ -398,6 +411,13 @@ mod tests {
         ] {
             assert_eq!(resolve(&routes, url), expected, "{url}");
         }
+    }
+
+    #[test]
+    fn path_alone_can_lead_to_the_handler_of_each_host() {
+        let routes = routes(&[("blog.localhost", "blog"), ("/api", "api")], &[]);
+        assert_eq!(routes.handlers_of("/?a"), [name("blog"), name("frontend")].into());
+        assert_eq!(routes.handlers_of("/~api/"), [name("api")].into());
     }
 
     #[test]

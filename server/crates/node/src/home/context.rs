@@ -57,6 +57,7 @@ impl Home {
             ),
             call_tokens: Arc::default(),
             recent_requests: Arc::default(),
+            ingress_routes: self.ingress_routes.clone(),
             recording: self.data.join(crate::dev::RECORDING_LINK),
             logs: self.stores.logs.clone(),
             edges: Arc::clone(&self.edges),

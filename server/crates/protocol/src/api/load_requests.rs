@@ -45,14 +45,14 @@ pub struct Proposal {
     pub effects: Effects,
 }
 
-/// What the last trace of a request says about sending it again.
+/// What is known about the effects of a request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Effects {
-    /// It has only read. No other request is repeated unless the user chooses it.
+    /// It has only read, or its handlers have no means to do more. No other request is sent unless the user chooses it.
     None,
-    /// It has no complete trace.
+    /// It has no complete trace of the handlers' present versions.
     #[default]
     Unknown,
     /// It has written data, sent a message, called another host, or reached a handler with a data folder.
@@ -146,14 +146,13 @@ impl ProposalSource {
 }
 
 impl Proposal {
-    /// Returns the proposals that are tried unless the user chooses others: the first one without a reason against it,
+    /// Returns the proposals that are tried unless the user chooses others: the first one that has no effects,
     /// and GET requests like it.
     pub fn defaults(all: &[Self]) -> Vec<&Self> {
-        let suitable = all.iter().filter(|one| match one.source {
-            ProposalSource::Served | ProposalSource::Called => one.effects == Effects::None,
-            ProposalSource::StartPage => true,
-            // It would take the place of a real request that has effects.
-            ProposalSource::Example => all[0].source == ProposalSource::Example,
+        // An example would take the place of a real request that has effects.
+        let suitable = all.iter().filter(|one| {
+            one.effects == Effects::None
+                && (one.source != ProposalSource::Example || all[0].source == ProposalSource::Example)
         });
 
         let Some(source) = suitable.clone().next().map(|first| first.source) else {

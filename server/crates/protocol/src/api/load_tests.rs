@@ -58,8 +58,8 @@ pub struct LoadTestRequest {
     /// Scenario in TOML. The default is `scenario.toml` beside the node's `cleave.toml`, else the proposed GET requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scenario: Option<String>,
-    /// Paths of the scenario's GET requests that no user has chosen. Each is sent once, and the test fails unless that trace
-    /// shows no effect.
+    /// Paths of the scenario's GET requests that no user has chosen. The test fails without sending them, unless
+    /// they are known to have no effect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unconfirmed: Vec<String>,
     /// Placements to compare, the base first. Empty for a test of the current placement.
