@@ -4,7 +4,7 @@ use std::error::Error as StdError;
 
 use cleave_protocol::QueueName;
 
-use crate::records::store::lacks_space;
+use crate::records::server::NoSpace;
 use crate::{BODY_BYTES_MAX, Durability, EngineKind};
 
 /// Result of an operation of an engine.
@@ -52,9 +52,14 @@ impl Error {
         Self::Failed { engine, source }
     }
 
+    pub(crate) fn refused(queue: &QueueName, reason: RejectReason) -> Self {
+        let queue = queue.clone();
+        Self::Refused { queue, reason }
+    }
+
     /// Returns true if a server has answered that it has reached its limit in bytes.
     pub fn is_lack_of_space(&self) -> bool {
-        lacks_space(self)
+        matches!(self, Self::Failed { source, .. } if source.is::<NoSpace>())
     }
 
     /// Returns the text without the name of the engine.

@@ -317,10 +317,7 @@ impl Engine for PostgresEngine {
         self.tasks.limited(async move {
             check(&message)?;
             if !self.shared.catalog.options.topics.contains_key(&message.queue) {
-                return Err(Error::Refused {
-                    queue: message.queue,
-                    reason: RejectReason::NoSuchTopic,
-                });
+                return Err(Error::refused(&message.queue, RejectReason::NoSuchTopic));
             }
             self.send(&self.publications, message).await
         })

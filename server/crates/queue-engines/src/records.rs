@@ -102,12 +102,13 @@ struct RecordEngine {
 impl RecordEngine {
     /// Starts an operation, which continues if the returned future is dropped. Fails if the connection stays lost, or
     /// after [`SILENCE_MAX`].
-    fn run<T: Send + 'static>(
-        &self,
-        operation: impl Future<Output = Result<T>> + Send + 'static,
-    ) -> BoxFuture<'_, Result<T>> {
+    fn run<T, F>(&self, operation: impl FnOnce(Arc<Queues>) -> F) -> BoxFuture<'_, Result<T>>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
         let queues = Arc::clone(&self.queues);
-        let operation = Box::pin(operation);
+        let operation = Box::pin(operation(Arc::clone(&queues)));
         self.tasks.run(async move {
             tokio::select! {
                 biased;
@@ -158,8 +159,7 @@ impl Engine for RecordEngine {
     }
 
     fn store_id(&self) -> BoxFuture<'_, Result<StoreId>> {
-        let queues = Arc::clone(&self.queues);
-        self.run(async move { queues.store_id().await })
+        self.run(|queues| async move { queues.store_id().await })
     }
 
     fn watch(&self) -> watch::Receiver<WatchedQueues> {
@@ -167,13 +167,12 @@ impl Engine for RecordEngine {
     }
 
     fn enqueue(&self, message: NewMessage) -> BoxFuture<'_, Result<MessageId>> {
-        let queues = Arc::clone(&self.queues);
-        self.run(async move { queues.enqueue(message).await })
+        self.run(|queues| async move { queues.enqueue(message).await })
     }
 
     fn capacity(&self) -> BoxFuture<'_, Result<Capacity>> {
-        let server = Arc::clone(&self.queues.store.server);
-        self.run(async move {
+        self.run(|queues| async move {
+            let server = &queues.store.server;
             let (record_bytes, remedy) = server.record_limit();
             let bytes = record_bytes.saturating_sub(record::GROWTH_BYTES_MAX) as u64;
             Ok(Capacity {
@@ -184,8 +183,7 @@ impl Engine for RecordEngine {
     }
 
     fn raise_ids(&self, id: MessageId) -> BoxFuture<'_, Result<()>> {
-        let queues = Arc::clone(&self.queues);
-        self.run(async move { queues.raise_ids(id).await })
+        self.run(|queues| async move { queues.raise_ids(id).await })
     }
 
     fn lease<'a>(
@@ -194,9 +192,8 @@ impl Engine for RecordEngine {
         count: u32,
         length: Duration,
     ) -> BoxFuture<'a, Result<Vec<Lease>>> {
-        let queues = Arc::clone(&self.queues);
         let queue = queue.clone();
-        self.run(async move { queues.lease(&queue, count, length).await })
+        self.run(|queues| async move { queues.lease(&queue, count, length).await })
     }
 
     fn ready<'a>(&'a self, queue: &'a QueueName) -> BoxFuture<'a, ()> {
@@ -207,18 +204,15 @@ impl Engine for RecordEngine {
     }
 
     fn extend(&self, fence: Fence, length: Duration) -> BoxFuture<'_, Result<bool>> {
-        let queues = Arc::clone(&self.queues);
-        self.run(async move { queues.extend(fence, length).await })
+        self.run(|queues| async move { queues.extend(fence, length).await })
     }
 
     fn settle(&self, fence: Fence, settlement: Settlement) -> BoxFuture<'_, Result<Settled>> {
-        let queues = Arc::clone(&self.queues);
-        self.run(async move { queues.settle(fence, settlement).await })
+        self.run(|queues| async move { queues.settle(fence, settlement).await })
     }
 
     fn status(&self) -> BoxFuture<'_, Result<HashMap<QueueName, QueueStatus>>> {
-        let queues = Arc::clone(&self.queues);
-        self.run(async move {
+        self.run(|queues| async move {
             // The numbers come from this machine's index, which is only current while the server answers.
             queues.store.newest(&queues.names.other("unused")).await?;
             queues.status().await
@@ -231,9 +225,8 @@ impl Engine for RecordEngine {
         before: Option<MessageId>,
         limit: u32,
     ) -> BoxFuture<'a, Result<Vec<StoredMessage>>> {
-        let queues = Arc::clone(&self.queues);
         let selection = selection.clone();
-        self.run(async move { queues.messages(&selection, before, limit).await })
+        self.run(|queues| async move { queues.messages(&selection, before, limit).await })
     }
 
     fn message<'a>(
@@ -241,9 +234,8 @@ impl Engine for RecordEngine {
         queue: &'a QueueName,
         id: MessageId,
     ) -> BoxFuture<'a, Result<Option<StoredMessage>>> {
-        let queues = Arc::clone(&self.queues);
         let queue = queue.clone();
-        self.run(async move { queues.message(&queue, id).await })
+        self.run(|queues| async move { queues.message(&queue, id).await })
     }
 
     fn ids_after<'a>(
@@ -252,63 +244,56 @@ impl Engine for RecordEngine {
         after: MessageId,
         limit: u32,
     ) -> BoxFuture<'a, Result<Vec<MessageId>>> {
-        let queues = Arc::clone(&self.queues);
         let queue = queue.clone();
-        self.run(async move { queues.ids_after(&queue, after, limit).await })
+        self.run(|queues| async move { queues.ids_after(&queue, after, limit).await })
     }
 
     fn count<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
-        let queues = Arc::clone(&self.queues);
         let selection = selection.clone();
-        self.run(async move { queues.count(&selection).await })
+        self.run(|queues| async move { queues.count(&selection).await })
     }
 
     fn retry<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
-        let queues = Arc::clone(&self.queues);
         let selection = selection.clone();
-        self.run(async move { queues.retry(&selection).await })
+        self.run(|queues| async move { queues.retry(&selection).await })
     }
 
     fn delete<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
-        let queues = Arc::clone(&self.queues);
         let selection = selection.clone();
-        self.run(async move { queues.delete(&selection).await })
+        self.run(|queues| async move { queues.delete(&selection).await })
     }
 
     fn edit<'a>(&'a self, queue: &'a QueueName, id: MessageId, edit: Edit) -> BoxFuture<'a, Result<bool>> {
-        let queues = Arc::clone(&self.queues);
         let queue = queue.clone();
-        self.run(async move { queues.edit(&queue, id, edit).await })
+        self.run(|queues| async move { queues.edit(&queue, id, edit).await })
     }
 
     fn create(&self, first: NewMessage) -> BoxFuture<'_, Result<()>> {
-        let queues = Arc::clone(&self.queues);
-        self.run(async move {
+        self.run(|queues| async move {
             queues.wait_until_loaded().await?;
             queues.create(&first.queue, first.function.is_some()).await
         })
     }
 
     fn pause<'a>(&'a self, queue: &'a QueueName, paused: bool) -> BoxFuture<'a, Result<bool>> {
-        let queues = Arc::clone(&self.queues);
         let queue = queue.clone();
-        self.run(async move { queues.pause(&queue, paused).await })
+        self.run(|queues| async move { queues.pause(&queue, paused).await })
     }
 
     fn publish(&self, message: NewMessage) -> BoxFuture<'_, Result<i64>> {
         let topics = Arc::clone(&self.topics);
-        self.run(async move { topics.publish(message).await })
+        self.run(|_| async move { topics.publish(message).await })
     }
 
     fn topics(&self) -> BoxFuture<'_, Result<Vec<TopicStatus>>> {
         let topics = Arc::clone(&self.topics);
-        self.run(async move { topics.status().await })
+        self.run(|_| async move { topics.status().await })
     }
 
     fn replay<'a>(&'a self, queue: &'a QueueName, from: ReplayFrom) -> BoxFuture<'a, Result<Option<u64>>> {
         let topics = Arc::clone(&self.topics);
         let queue = queue.clone();
-        self.run(async move { topics.replay(&queue, from).await })
+        self.run(|_| async move { topics.replay(&queue, from).await })
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {

@@ -157,10 +157,7 @@ fn accepted(queue: &QueueName, answer: Value, messages_max: u64) -> Result<i64> 
         -3 => RejectReason::KindMismatch,
         _ => RejectReason::NoSuchTopic,
     };
-    Err(Error::Refused {
-        queue: queue.clone(),
-        reason,
-    })
+    Err(Error::refused(queue, reason))
 }
 
 impl Engine for RedisEngine {

@@ -29,7 +29,7 @@ use super::unix_ms;
 use crate::health::Health;
 use crate::records::Queues;
 use crate::records::server::{BoxError, Failure, NoSpace, Server, TopicState, Tried};
-use crate::records::store::{Draft, Record, Store, lacks_space};
+use crate::records::store::{Draft, Record, Store};
 use crate::{Capacity, EngineKind, Guarantee, Result};
 
 /// Header with the head of a record as JSON.
@@ -93,7 +93,7 @@ impl Nats {
             .await
         {
             Ok(turn) => turn,
-            Err(error) if lacks_space(&error) => return Err(Failure::NoSpace(NO_SPACE)),
+            Err(error) if error.is_lack_of_space() => return Err(Failure::NoSpace(NO_SPACE)),
             Err(error) => return Err(temporary(error.reason())),
         };
         let mut headers = HeaderMap::new();
@@ -335,14 +335,7 @@ fn is_permanent(error: &jetstream::Error) -> bool {
 
 /// Returns the error that JetStream itself reported, if there is one.
 fn reported_error<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a jetstream::Error> {
-    let mut next = Some(error);
-    while let Some(error) = next {
-        if let Some(reported) = error.downcast_ref() {
-            return Some(reported);
-        }
-        next = error.source();
-    }
-    None
+    std::iter::successors(Some(error), |&error| error.source()).find_map(|error| error.downcast_ref())
 }
 
 #[cfg(test)]

@@ -71,29 +71,22 @@ pub(super) fn message_bytes(message: &NewMessage) -> usize {
     MESSAGE_BYTES + message.body.len() + headers.sum::<usize>()
 }
 
-/// Returns for each message the index of the first one with the same destination and dedupe key, which can be itself.
-fn originals(messages: &[&NewMessage]) -> Vec<usize> {
-    let mut first: HashMap<(&QueueName, &str), usize> = HashMap::new();
-    let indexed = messages.iter().enumerate();
-    indexed
-        .map(|(index, message)| match &message.dedupe_key {
-            Some(key) => *first.entry((&message.queue, key.as_str())).or_insert(index),
-            None => index,
-        })
-        .collect()
-}
-
-/// Returns the messages without duplicates, and for each message the place of its original among them.
+/// Returns the messages without duplicates, and for each message the place of its original among them. The original is
+/// the first message with the same destination and dedupe key.
 pub(super) fn unique<'a>(messages: &[&'a NewMessage]) -> (Vec<&'a NewMessage>, Vec<usize>) {
     let mut kept = Vec::with_capacity(messages.len());
-    let mut places: Vec<usize> = Vec::with_capacity(messages.len());
-    for (index, original) in originals(messages).into_iter().enumerate() {
-        if index == original {
-            places.push(kept.len());
-            kept.push(messages[index]);
-        } else {
-            places.push(places[original]);
+    let mut places = Vec::with_capacity(messages.len());
+    let mut originals = HashMap::new();
+    for &message in messages {
+        let next = kept.len();
+        let place = match &message.dedupe_key {
+            Some(key) => *originals.entry((&message.queue, key)).or_insert(next),
+            None => next,
+        };
+        if place == next {
+            kept.push(message);
         }
+        places.push(place);
     }
     (kept, places)
 }

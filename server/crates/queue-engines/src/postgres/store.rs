@@ -21,8 +21,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use cleave_protocol::QueueName;
 use cleave_protocol::api::queues::LastError;
-use sqlx::postgres::{PgBindIterExt, PgConnection, PgRow};
-use sqlx::{Connection, Row};
+use sqlx::postgres::{PgBindIterExt, PgConnection, PgHasArrayType, PgRow, Postgres};
+use sqlx::{Connection, Encode, Row, Type};
 
 use crate::transfer::ANSWER_BYTES_MAX;
 use crate::{Envelope, Fence, Growth, Lease, MessageId, NewMessage, Settled, Settlement, lease_expired};
@@ -80,37 +80,19 @@ pub(super) async fn enqueue(
         "SELECT _id, _accepted FROM cleave.enqueue($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11) \
          WHERE (SELECT last_value FROM cleave.message_ids) >= $12 ORDER BY _place",
     )
-    .bind(messages.iter().map(|message| message.queue.as_str()).bind_iter())
-    .bind(messages.iter().map(|message| message.priority).bind_iter())
-    .bind(messages.iter().map(|message| to_i32(message.tries)).bind_iter())
-    .bind(
-        messages
-            .iter()
-            .map(|message| to_ms(message.backoff.first))
-            .bind_iter(),
-    )
-    .bind(messages.iter().map(grows).bind_iter())
-    .bind(messages.iter().map(|message| to_ms(message.timeout)).bind_iter())
-    .bind(messages.iter().map(|message| to_ms(message.delay)).bind_iter())
-    .bind(
-        messages
-            .iter()
-            .map(|message| message.dedupe_key.as_deref())
-            .bind_iter(),
-    )
-    .bind(
-        messages
-            .iter()
-            .map(|message| message.order_key.as_deref())
-            .bind_iter(),
-    )
-    .bind(
-        messages
-            .iter()
-            .map(|message| Envelope::from_message(message).to_json())
-            .bind_iter(),
-    )
-    .bind(messages.iter().map(|message| &message.body[..]).bind_iter())
+    .bind(column(messages, |message| message.queue.as_str()))
+    .bind(column(messages, |message| message.priority))
+    .bind(column(messages, |message| to_i32(message.tries)))
+    .bind(column(messages, |message| to_ms(message.backoff.first)))
+    .bind(column(messages, grows))
+    .bind(column(messages, |message| to_ms(message.timeout)))
+    .bind(column(messages, |message| to_ms(message.delay)))
+    .bind(column(messages, |message| message.dedupe_key.as_deref()))
+    .bind(column(messages, |message| message.order_key.as_deref()))
+    .bind(column(messages, |message| {
+        Envelope::from_message(message).to_json()
+    }))
+    .bind(column(messages, |message| &message.body[..]))
     .bind(highest.get())
     .fetch_all(connection)
     .await?;
@@ -239,23 +221,15 @@ pub(super) async fn settle(
     let rows = sqlx::query(
         "SELECT _id, _state, _due_ms, _wait_ms, _queue FROM cleave.settle($1, $2, $3, $4, $5, $6, $7, false)",
     )
-    .bind(settlements.iter().map(|(fence, _)| fence.id).bind_iter())
-    .bind(
-        settlements
-            .iter()
-            .map(|(fence, _)| to_i32(fence.lease_number))
-            .bind_iter(),
-    )
-    .bind(settlements.iter().map(kind).bind_iter())
-    .bind(settlements.iter().map(delay).bind_iter())
-    .bind(
-        settlements
-            .iter()
-            .map(|(fence, _)| fence.trace.map(|trace| trace.to_header()))
-            .bind_iter(),
-    )
-    .bind(settlements.iter().map(error(|error| &error.code)).bind_iter())
-    .bind(settlements.iter().map(error(|error| &error.message)).bind_iter())
+    .bind(column(settlements, |(fence, _)| fence.id))
+    .bind(column(settlements, |(fence, _)| to_i32(fence.lease_number)))
+    .bind(column(settlements, kind))
+    .bind(column(settlements, delay))
+    .bind(column(settlements, |(fence, _)| {
+        fence.trace.map(|trace| trace.to_header())
+    }))
+    .bind(column(settlements, error(|error| &error.code)))
+    .bind(column(settlements, error(|error| &error.message)))
     .fetch_all(connection)
     .await?;
     rows.iter().map(ended_from_row).collect()
@@ -268,10 +242,6 @@ pub(super) async fn settle_late(
     successes: &[&(Fence, Settlement)],
 ) -> Result<Vec<Ended>> {
     let ids: Vec<MessageId> = successes.iter().map(|(fence, _)| fence.id).collect();
-    let numbers: Vec<i32> = successes
-        .iter()
-        .map(|(fence, _)| to_i32(fence.lease_number))
-        .collect();
     let mut transaction = connection.begin().await?;
     lock_attempts(&mut transaction, &ids, &[]).await?;
 
@@ -284,7 +254,7 @@ pub(super) async fn settle_late(
            AND m.failures[cardinality(m.failures)]::json ->> 'lease' = m.lease::text)",
     )
     .bind(&ids)
-    .bind(&numbers)
+    .bind(column(successes, |(fence, _)| to_i32(fence.lease_number)))
     .bind(lease_expired().code)
     .execute(&mut *transaction)
     .await?;
@@ -324,14 +294,9 @@ pub(super) async fn extend(
          AND m.lease = ($2::integer[])[array_position($1::bigint[], m.id)] AND m.due_ms > cleave.now_ms() \
          RETURNING m.id",
     )
-    .bind(extensions.iter().map(|(fence, _)| fence.id).bind_iter())
-    .bind(
-        extensions
-            .iter()
-            .map(|(fence, _)| to_i32(fence.lease_number))
-            .bind_iter(),
-    )
-    .bind(extensions.iter().map(|(_, length)| to_ms(*length)).bind_iter())
+    .bind(column(extensions, |(fence, _)| fence.id))
+    .bind(column(extensions, |(fence, _)| to_i32(fence.lease_number)))
+    .bind(column(extensions, |(_, length)| to_ms(*length)))
     .fetch_all(connection)
     .await
 }
@@ -396,7 +361,7 @@ pub(super) async fn next_events(
     queues: &[QueueName],
 ) -> Result<Vec<(QueueName, Duration)>> {
     let rows = sqlx::query("SELECT _queue, _wait_ms FROM cleave.next_events($1)")
-        .bind(queues.iter().map(QueueName::as_str).bind_iter())
+        .bind(column(queues, QueueName::as_str))
         .fetch_all(connection)
         .await?;
     rows.iter()
@@ -436,12 +401,20 @@ pub(super) async fn lock_attempts(
 ) -> Result<Vec<(MessageId, u32)>> {
     let rows = sqlx::query("SELECT _id, _lease FROM cleave.lock_attempts($1, $2, $3)")
         .bind(ids)
-        .bind(keys.iter().map(|(queue, _)| queue.as_str()).bind_iter())
-        .bind(keys.iter().map(|(_, key)| *key).bind_iter())
+        .bind(column(keys, |(queue, _)| queue.as_str()))
+        .bind(column(keys, |(_, key)| *key))
         .fetch_all(connection)
         .await?;
     let read = |row: &PgRow| Ok((row.try_get(0)?, to_u32(row.try_get(1)?)));
     rows.iter().map(read).collect()
+}
+
+/// Returns one value of each row as an array, which is how a statement receives a batch.
+fn column<'a, R, V>(rows: &'a [R], value: impl Fn(&'a R) -> V) -> impl Encode<'a, Postgres> + Type<Postgres>
+where
+    V: Encode<'a, Postgres> + Type<Postgres> + PgHasArrayType,
+{
+    rows.iter().map(value).bind_iter()
 }
 
 /// Returns a duration in ms, at most a century, so that its sum with a time is in range.

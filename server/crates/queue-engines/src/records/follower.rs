@@ -16,7 +16,7 @@ use super::index::{Cursor, Progress, Versioned};
 use super::names::Kind;
 use super::queues::Queues;
 use super::record::{FINISHED_KEPT, Head, Phase};
-use super::store::{Record, lacks_space};
+use super::store::Record;
 use crate::{Result, id_floor};
 
 /// Time until the next try after a failure.
@@ -54,7 +54,7 @@ impl Queues {
         };
         match self.put_step(step).await {
             // The queues must still be read, so that they can be purged.
-            Err(error) if lacks_space(&error) => *self.pending_step.lock() = Some(step),
+            Err(error) if error.is_lack_of_space() => *self.pending_step.lock() = Some(step),
             result => result?,
         }
         Ok(())

@@ -323,10 +323,8 @@ impl Index {
     pub(super) async fn ready(&self, name: &QueueName, now_ms: impl Fn() -> i64) {
         loop {
             let changed = self.changed(name);
-            let notified = changed.notified();
-            tokio::pin!(notified);
             // From here on, no notification is missed.
-            notified.as_mut().enable();
+            let notified = changed.notified();
             let now = now_ms();
             match self.queue(name, |queue| queue.next_ready_ms(now, self.progress())) {
                 Some(next_ms) if next_ms <= now => return,

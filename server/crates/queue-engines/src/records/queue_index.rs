@@ -61,7 +61,7 @@ struct OrderKey {
 }
 
 /// Limits of messages with the same order key.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) struct KeyLimits {
     /// Number of messages that can be leased at the same time.
     pub concurrency: u32,
@@ -70,7 +70,7 @@ pub(super) struct KeyLimits {
 }
 
 /// Messages of a queue by id, and the ids by place.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct QueueIndex {
     limits: KeyLimits,
     now_ms: i64,
@@ -101,17 +101,7 @@ impl QueueIndex {
     pub(super) fn new(limits: KeyLimits) -> Self {
         Self {
             limits,
-            now_ms: 0,
-            entries: BTreeMap::new(),
-            ready: BTreeSet::new(),
-            waiting: BTreeSet::new(),
-            leased: BTreeSet::new(),
-            dead: BTreeSet::new(),
-            finished: BTreeSet::new(),
-            blocked: BTreeSet::new(),
-            order_keys: HashMap::new(),
-            dedupe_keys: HashMap::new(),
-            picked: HashSet::new(),
+            ..Self::default()
         }
     }
 

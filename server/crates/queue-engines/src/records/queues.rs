@@ -20,7 +20,7 @@ use super::index::Index;
 use super::names::Names;
 use super::record::{Content, Head, Phase};
 use super::server::{BoxError, Server};
-use super::store::{Draft, OPERATION_TIMEOUT, Record, Store, at_once, lacks_space};
+use super::store::{Draft, OPERATION_TIMEOUT, Record, Store, at_once};
 use crate::transfer::{READ_BYTES_MAX, Window};
 use crate::{EngineOptions, Error, Fence, MessageId, QueueStatus, Result, Settled, Settlement};
 
@@ -184,7 +184,7 @@ impl Queues {
         let data = Draft::new(&head, payload);
         let stored = match self.store.put(&record.subject, record.seq, &data).await {
             // Without any space, only the removal of the record can end a message.
-            Err(error) if lacks_space(&error) && head.phase == Phase::Finished => {
+            Err(error) if error.is_lack_of_space() && head.phase == Phase::Finished => {
                 if !self.store.remove(record.seq).await {
                     return Err(error);
                 }

@@ -45,7 +45,10 @@ impl Queues {
         self.check_size(name, draft.payload.len())?;
         self.create(name, message.function.is_some()).await?;
         // Counts the message until the index does.
-        let _reservation = self.index.reserve(name).map_err(|reason| refused(name, reason))?;
+        let _reservation = self
+            .index
+            .reserve(name)
+            .map_err(|reason| Error::refused(name, reason))?;
         let window = self.options.queue(name).dedupe_window;
         let mut replaced = 0;
         for _ in 0..CHANGES_MAX {
@@ -136,14 +139,14 @@ impl Queues {
             None => {
                 self.index
                     .check_queue_count()
-                    .map_err(|reason| refused(name, reason))?;
+                    .map_err(|reason| Error::refused(name, reason))?;
                 self.create_settings(name, calls).await?
             }
         };
         if settings.calls == calls {
             Ok(())
         } else {
-            Err(refused(name, RejectReason::KindMismatch))
+            Err(Error::refused(name, RejectReason::KindMismatch))
         }
     }
 
@@ -178,12 +181,5 @@ impl Queues {
                 "it needs {needed} bytes with its history, and the server accepts {bytes_max}; {remedy}"
             ),
         })
-    }
-}
-
-pub(super) fn refused(queue: &QueueName, reason: RejectReason) -> Error {
-    Error::Refused {
-        queue: queue.clone(),
-        reason,
     }
 }

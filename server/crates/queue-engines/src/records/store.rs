@@ -18,7 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
-use super::server::{BoxError, Failure, NoSpace, Server, Tried};
+use super::server::{BoxError, Failure, Server, Tried};
 use crate::{EngineKind, Error, Result};
 
 /// Time after which an operation fails instead of trying again.
@@ -105,7 +105,7 @@ impl Store {
         let deadline = Instant::now() + OPERATION_TIMEOUT;
         loop {
             let error = match self.write(subject, replaced, draft, at_once).await {
-                Err(error) if lacks_space(&error) => error,
+                Err(error) if error.is_lack_of_space() => error,
                 result => return result,
             };
             if Instant::now() >= deadline || !self.server.release_space(self).await? {
@@ -272,11 +272,6 @@ impl Record {
             format!("the record {seq} of `{subject}` is damaged or was written by a newer version: {reason}");
         Error::failed(self.engine, text)
     }
-}
-
-/// Returns true if the error is [`NoSpace`].
-pub(crate) fn lacks_space(error: &Error) -> bool {
-    matches!(error, Error::Failed { source, .. } if source.is::<NoSpace>())
 }
 
 /// Admits every write.

@@ -19,9 +19,8 @@ use super::index::{Cursor, Versioned};
 use super::names::{Kind, Token};
 use super::queues::{CHANGES_MAX, Queues};
 use super::record::{Content, Head};
-use super::sending::refused;
 use super::server::{Server, TopicState};
-use super::store::{Draft, Record, lacks_space};
+use super::store::{Draft, Record};
 use crate::transfer::next_count;
 use crate::{
     Error, NewMessage, RejectReason, ReplayFrom, Result, Subscription, TOPIC_HEADER, TopicOptions,
@@ -137,7 +136,7 @@ impl Topics {
         message.check()?;
         let name = &message.queue;
         let Some(topic) = self.topics.get(name) else {
-            return Err(refused(name, RejectReason::NoSuchTopic));
+            return Err(Error::refused(name, RejectReason::NoSuchTopic));
         };
         let head = Head::new(&message, self.queues.clock.now_ms());
         let draft = Draft::new(&head, Content::new(&message).encode());
@@ -146,7 +145,7 @@ impl Topics {
         let _transfer = self.queues.sends.reserve(bytes).await;
         let admit = || self.queues.admit(bytes, false);
         let append = || self.server().append(name, message.dedupe_key.as_deref(), &draft);
-        let full = || refused(name, RejectReason::Full(topic.options.messages_max));
+        let full = || Error::refused(name, RejectReason::Full(topic.options.messages_max));
         let mut refusal = full();
         for _ in 0..CHANGES_MAX {
             refusal = match self.queues.store.store(admit, append).await {
@@ -156,7 +155,7 @@ impl Topics {
                     return Ok(to_offset(offset));
                 }
                 Ok((None, _)) => full(),
-                Err(error) if lacks_space(&error) => error,
+                Err(error) if error.is_lack_of_space() => error,
                 Err(error) => return Err(error),
             };
             if !self.make_space(topic).await? {
@@ -388,12 +387,8 @@ impl Topics {
         let mut resume = ReplayFrom::Earliest;
         loop {
             let published = topic.published.notified();
-            tokio::pin!(published);
-            published.as_mut().enable();
             let changed = self.queues.index.changed(name);
             let has_space = changed.notified();
-            tokio::pin!(has_space);
-            has_space.as_mut().enable();
             if let Some(cursor) = self.cursor(name, &subscription.topic) {
                 resume = after(&cursor.value);
             }
@@ -533,7 +528,7 @@ impl Topics {
                 reason: RejectReason::Full(_),
                 ..
             }) => Ok(false),
-            Err(error) if lacks_space(&error) => Ok(false),
+            Err(error) if error.is_lack_of_space() => Ok(false),
             Err(error) => Err(error),
         }
     }

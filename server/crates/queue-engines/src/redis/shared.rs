@@ -117,8 +117,7 @@ impl Shared {
         let consumers = self.events.consumers_of(queue);
         loop {
             // Before the check, so that no event between both is missed.
-            let mut event = std::pin::pin!(consumers.notified());
-            event.as_mut().enable();
+            let event = consumers.notified();
             let answer = self.link.call(self.queue_call(&script::READY, queue)).await;
             let wait_ms = match answer.and_then(decode::<i64>) {
                 Ok(0) | Err(Error::Closed) => return,

@@ -126,9 +126,7 @@ impl HomeDatabase {
     /// Returns the destinations in other engines for which messages wait. True means a topic.
     pub async fn outbox_destinations(&self) -> Result<Vec<(bool, QueueName)>> {
         self.engine
-            .shared
-            .connections
-            .query(async move |connection| store::outbox::destinations(connection).await)
+            .query(async move |connection, _| store::outbox::destinations(connection).await)
             .await
     }
 
@@ -136,9 +134,7 @@ impl HomeDatabase {
     pub fn outbox_length(&self) -> BoxFuture<'_, Result<u64>> {
         Box::pin(
             self.engine
-                .shared
-                .connections
-                .query(async move |connection| store::outbox::length(connection).await),
+                .query(async move |connection, _| store::outbox::length(connection).await),
         )
     }
 
@@ -150,9 +146,7 @@ impl HomeDatabase {
         limit: u32,
     ) -> Result<Vec<(i64, NewMessage)>> {
         self.engine
-            .shared
-            .connections
-            .query(async move |connection| {
+            .query(async move |connection, _| {
                 store::outbox::messages(connection, is_topic, destination, limit).await
             })
             .await
@@ -162,9 +156,7 @@ impl HomeDatabase {
     pub async fn remove_outgoing(&self, sent: &[i64], refused: &[i64]) -> Result<()> {
         let removed = self
             .engine
-            .shared
-            .connections
-            .query(async move |connection| store::outbox::remove(connection, sent, refused).await);
+            .query(async move |connection, _| store::outbox::remove(connection, sent, refused).await);
         self.outbox.removed(removed.await?);
         Ok(())
     }

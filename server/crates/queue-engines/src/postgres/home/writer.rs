@@ -201,8 +201,7 @@ fn take(range: &mut Range<u64>, count: u64) -> Option<Range<u64>> {
 }
 
 fn refuse(message: &NewMessage, reason: RejectReason) -> CommitOutcome {
-    let queue = message.queue.clone();
-    CommitOutcome::Refused(Error::Refused { queue, reason }.to_string())
+    CommitOutcome::Refused(Error::refused(&message.queue, reason).to_string())
 }
 
 /// Reads the entries on which the operations depend.

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use cleave_protocol::HandlerName;
 use cleave_protocol::builtin::state::Entry;
 use sqlx::Row;
-use sqlx::postgres::{PgBindIterExt, PgConnection, PgRow};
+use sqlx::postgres::{PgConnection, PgRow};
 
-use super::Result;
+use super::{Result, column};
 use crate::postgres::home::EntryName;
 
 /// Number of versions that [`next_versions`] returns, as in the migration.
@@ -70,10 +70,10 @@ pub(in crate::postgres) async fn entries(
 ) -> Result<Vec<Option<Entry>>> {
     let rows =
         sqlx::query("SELECT _version, _value FROM cleave.read_entries($1, $2, $3, $4) ORDER BY _place")
-            .bind(names.iter().map(|(name, _)| name.handler.as_str()).bind_iter())
-            .bind(names.iter().map(|(name, _)| name.bucket.as_bytes()).bind_iter())
-            .bind(names.iter().map(|(name, _)| name.key.as_bytes()).bind_iter())
-            .bind(names.iter().map(|(_, with_value)| *with_value).bind_iter())
+            .bind(column(names, |(name, _)| name.handler.as_str()))
+            .bind(column(names, |(name, _)| name.bucket.as_bytes()))
+            .bind(column(names, |(name, _)| name.key.as_bytes()))
+            .bind(column(names, |(_, with_value)| *with_value))
             .fetch_all(connection)
             .await?;
     if rows.len() != names.len() {
@@ -113,26 +113,11 @@ pub(in crate::postgres) async fn write_entries(
 ) -> Result<()> {
     sqlx::query("SELECT cleave.write_entries($1, $2, $3, $4, $5, $6)")
         .bind(number)
-        .bind(
-            entries
-                .iter()
-                .map(|entry| entry.name.handler.as_str())
-                .bind_iter(),
-        )
-        .bind(
-            entries
-                .iter()
-                .map(|entry| entry.name.bucket.as_bytes())
-                .bind_iter(),
-        )
-        .bind(entries.iter().map(|entry| entry.name.key.as_bytes()).bind_iter())
-        .bind(
-            entries
-                .iter()
-                .map(|entry| entry.version.cast_signed())
-                .bind_iter(),
-        )
-        .bind(entries.iter().map(|entry| entry.value).bind_iter())
+        .bind(column(entries, |entry| entry.name.handler.as_str()))
+        .bind(column(entries, |entry| entry.name.bucket.as_bytes()))
+        .bind(column(entries, |entry| entry.name.key.as_bytes()))
+        .bind(column(entries, |entry| entry.version.cast_signed()))
+        .bind(column(entries, |entry| entry.value))
         .execute(connection)
         .await
         .map(drop)

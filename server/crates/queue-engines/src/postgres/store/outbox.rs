@@ -5,15 +5,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use cleave_protocol::QueueName;
 use sqlx::Row;
-use sqlx::postgres::{PgBindIterExt, PgConnection, PgRow};
+use sqlx::postgres::{PgConnection, PgRow};
 
-use super::{Result, parse, parse_envelope, to_i32, to_ms, to_u32};
+use super::{Result, column, parse, parse_envelope, to_i32, to_ms, to_u32};
 use crate::postgres::home::Outgoing;
 use crate::{Envelope, NewMessage};
 
 /// Stores messages in their order.
 pub(in crate::postgres) async fn insert(connection: &mut PgConnection, messages: &[&Outgoing]) -> Result<()> {
-    let sent = || messages.iter().map(|outgoing| &outgoing.message);
+    let sent = Vec::from_iter(messages.iter().map(|outgoing| &outgoing.message));
     sqlx::query(
         "INSERT INTO cleave.outbox \
            (is_topic, destination, tries, due_ms, priority, dedupe_key, order_key, envelope, body) \
@@ -24,15 +24,15 @@ pub(in crate::postgres) async fn insert(connection: &mut PgConnection, messages:
          AS i (is_topic, destination, tries, delay_ms, priority, dedupe_key, order_key, envelope, body, place) \
          ORDER BY i.place",
     )
-    .bind(messages.iter().map(|outgoing| outgoing.is_topic).bind_iter())
-    .bind(sent().map(|message| message.queue.as_str()).bind_iter())
-    .bind(sent().map(|message| to_i32(message.tries)).bind_iter())
-    .bind(sent().map(|message| to_ms(message.delay)).bind_iter())
-    .bind(sent().map(|message| message.priority).bind_iter())
-    .bind(sent().map(|message| message.dedupe_key.as_deref()).bind_iter())
-    .bind(sent().map(|message| message.order_key.as_deref()).bind_iter())
-    .bind(sent().map(|message| Envelope::from_message(message).to_json()).bind_iter())
-    .bind(sent().map(|message| &message.body[..]).bind_iter())
+    .bind(column(messages, |outgoing| outgoing.is_topic))
+    .bind(column(&sent, |message| message.queue.as_str()))
+    .bind(column(&sent, |message| to_i32(message.tries)))
+    .bind(column(&sent, |message| to_ms(message.delay)))
+    .bind(column(&sent, |message| message.priority))
+    .bind(column(&sent, |message| message.dedupe_key.as_deref()))
+    .bind(column(&sent, |message| message.order_key.as_deref()))
+    .bind(column(&sent, |message| Envelope::from_message(message).to_json()))
+    .bind(column(&sent, |message| &message.body[..]))
     .execute(connection)
     .await
     .map(drop)

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 
 use cleave_protocol::QueueName;
 use sqlx::Row;
-use sqlx::postgres::{PgBindIterExt, PgConnection};
+use sqlx::postgres::PgConnection;
 
-use super::{HighestId, Result, Stored, parse, stored_from_rows, to_ms};
+use super::{HighestId, Result, Stored, column, parse, stored_from_rows, to_ms};
 use crate::{Envelope, NewMessage, ReplayFrom, Subscription, TopicOptions, TopicStatus};
 
 /// Creates a topic or updates its settings.
@@ -71,28 +71,15 @@ pub(in crate::postgres) async fn publish(
     let rows = sqlx::query(
         "SELECT _offset, _accepted FROM cleave.publish($1, $2, $3, $4, $5, $6, $7) ORDER BY _place",
     )
-    .bind(messages.iter().map(|message| message.queue.as_str()).bind_iter())
-    .bind(messages.iter().map(|message| message.priority).bind_iter())
-    .bind(messages.iter().map(|message| to_ms(message.delay)).bind_iter())
-    .bind(
-        messages
-            .iter()
-            .map(|message| message.dedupe_key.as_deref())
-            .bind_iter(),
-    )
-    .bind(
-        messages
-            .iter()
-            .map(|message| message.order_key.as_deref())
-            .bind_iter(),
-    )
-    .bind(
-        messages
-            .iter()
-            .map(|message| Envelope::from_message(message).to_json())
-            .bind_iter(),
-    )
-    .bind(messages.iter().map(|message| &message.body[..]).bind_iter())
+    .bind(column(messages, |message| message.queue.as_str()))
+    .bind(column(messages, |message| message.priority))
+    .bind(column(messages, |message| to_ms(message.delay)))
+    .bind(column(messages, |message| message.dedupe_key.as_deref()))
+    .bind(column(messages, |message| message.order_key.as_deref()))
+    .bind(column(messages, |message| {
+        Envelope::from_message(message).to_json()
+    }))
+    .bind(column(messages, |message| &message.body[..]))
     .fetch_all(connection)
     .await?;
     stored_from_rows(&rows, messages.len())
