@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker};
 use std::thread::{self, JoinHandle, Thread};
 use std::time::Instant;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// The pending timers, and the thread that wakes their tasks.
 #[derive(Debug, Default)]
@@ -49,7 +49,7 @@ impl Deadlines {
 
     /// Lets the thread end.
     pub(super) fn stop_thread(&self) {
-        self.pending().is_stopped = true;
+        self.timers.lock().is_stopped = true;
         self.wake_thread();
     }
 
@@ -57,7 +57,7 @@ impl Deadlines {
     fn sleep(&self) -> bool {
         let now = Instant::now();
         let until = {
-            let mut set = self.pending();
+            let mut set = self.timers.lock();
             if set.is_stopped {
                 return false;
             }
@@ -94,7 +94,7 @@ impl Deadlines {
     fn wake_expired(&self, now: Instant) -> bool {
         let mut has_woken = false;
         loop {
-            let mut set = self.pending();
+            let mut set = self.timers.lock();
             let Some(first) = set.wakers.first_entry().filter(|first| first.key().0 <= now) else {
                 return has_woken;
             };
@@ -108,14 +108,10 @@ impl Deadlines {
 
     /// Wakes the tasks of all timers. Those that still wait register their timers again.
     pub(super) fn wake_all(&self) {
-        let wakers = std::mem::take(&mut self.pending().wakers);
+        let wakers = std::mem::take(&mut self.timers.lock().wakers);
         for waker in wakers.into_values() {
             waker.wake();
         }
-    }
-
-    fn pending(&self) -> MutexGuard<'_, PendingTimers> {
-        self.timers.lock()
     }
 }
 
@@ -133,7 +129,7 @@ impl DeadlineTimer<'_> {
         if Instant::now() >= self.moment {
             return Poll::Ready(());
         }
-        let mut set = self.deadlines.pending();
+        let mut set = self.deadlines.timers.lock();
         let number = *self.number.get_or_insert_with(|| {
             set.next += 1;
             set.next
@@ -160,7 +156,7 @@ impl DeadlineTimer<'_> {
 impl Drop for DeadlineTimer<'_> {
     fn drop(&mut self) {
         if let Some(number) = self.number {
-            self.deadlines.pending().wakers.remove(&(self.moment, number));
+            self.deadlines.timers.lock().wakers.remove(&(self.moment, number));
         }
     }
 }
@@ -209,7 +205,7 @@ mod tests {
         set.truncate(1);
         deadlines.wake_expired(soon + HOUR);
         assert_eq!(seen(), [1, 1, 0], "a dropped timer is not woken");
-        assert!(deadlines.pending().wakers.is_empty());
+        assert!(deadlines.timers.lock().wakers.is_empty());
     }
 
     #[tokio::test]
@@ -247,6 +243,6 @@ mod tests {
         let waker = Arc::new(WakeCounter::default()).into();
         let context = Context::from_waker(&waker);
         assert!(deadlines.timer_at(Instant::now()).poll(&context).is_ready());
-        assert!(deadlines.pending().wakers.is_empty());
+        assert!(deadlines.timers.lock().wakers.is_empty());
     }
 }

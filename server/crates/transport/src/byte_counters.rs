@@ -18,14 +18,13 @@ struct ByteTotals {
 
 impl QuicByteCounters {
     pub(super) fn add_connection(&self, connection: &Connection) {
-        self.totals()
-            .open
-            .insert(connection.stable_id(), connection.clone());
+        let mut totals = self.0.lock();
+        totals.open.insert(connection.stable_id(), connection.clone());
     }
 
     /// Adds the totals of a closed connection. Has no effect if called again.
     pub(super) fn remove_connection(&self, connection: &Connection) {
-        let mut totals = self.totals();
+        let mut totals = self.0.lock();
         if totals.open.remove(&connection.stable_id()).is_some() {
             let stats = connection.stats();
             totals.sent += stats.udp_tx.bytes;
@@ -35,14 +34,10 @@ impl QuicByteCounters {
 
     /// Returns the bytes sent and received.
     pub(super) fn bytes(&self) -> (u64, u64) {
-        let totals = self.totals();
+        let totals = self.0.lock();
         let open = totals.open.values().map(Connection::stats);
         open.fold((totals.sent, totals.received), |(sent, received), stats| {
             (sent + stats.udp_tx.bytes, received + stats.udp_rx.bytes)
         })
-    }
-
-    fn totals(&self) -> parking_lot::MutexGuard<'_, ByteTotals> {
-        self.0.lock()
     }
 }

@@ -44,10 +44,8 @@ impl InFlight {
 
     async fn wait_until_below(&self, calls: usize) {
         loop {
+            // Created before the check, so that no wake-up is lost between the two.
             let notified = self.decreased.notified();
-            tokio::pin!(notified);
-            // Registered before the check, so that no wake-up is lost between the two.
-            notified.as_mut().enable();
             if self.count() < calls {
                 return;
             }

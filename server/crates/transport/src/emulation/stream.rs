@@ -107,19 +107,15 @@ impl EmulatedStream {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let now = Instant::now();
-        if let Err(error) = self.flush_due(socket, cx, now) {
-            return Poll::Ready(Err(error));
-        }
+        self.flush_due(socket, cx, now)?;
         if let Some(until) = self.outbound.full_until(now) {
             self.timer.set(until, cx);
             return Poll::Pending;
         }
         let chunk = bytes.get(..CHUNK_BYTES).unwrap_or(bytes);
         self.outbound.push(now, Bytes::copy_from_slice(chunk));
-        match self.flush_due(socket, cx, now) {
-            Ok(()) => Poll::Ready(Ok(chunk.len())),
-            Err(error) => Poll::Ready(Err(error)),
-        }
+        self.flush_due(socket, cx, now)?;
+        Poll::Ready(Ok(chunk.len()))
     }
 
     fn flush_due<S: AsyncWrite + Unpin>(

@@ -3,13 +3,12 @@
 //! All timers share one thread, `emulation-timer`, which starts with the first timer. It keeps the due times in a
 //! heap and sleeps until the next one.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::task::{Context, Waker};
 use std::time::Instant;
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 
 /// The timer of one task. Keeps the earliest time that was set.
 #[derive(Debug, Default)]
@@ -44,15 +43,9 @@ struct TimerThread {
 
 #[derive(Default)]
 struct Timers {
-    heap: BinaryHeap<Reverse<TimerEntry>>,
+    /// By their time and their number, which tells timers of the same time apart.
+    wakers: BTreeMap<(Instant, u64), Waker>,
     count: u64,
-}
-
-/// A timer in the heap. Ordered by due time, then by the order of setting.
-struct TimerEntry {
-    due: Instant,
-    number: u64,
-    waker: Waker,
 }
 
 impl TimerThread {
@@ -75,16 +68,12 @@ impl TimerThread {
         instance
     }
 
-    fn timers(&self) -> MutexGuard<'_, Timers> {
-        self.timers.lock()
-    }
-
     fn wake_at(&self, due: Instant, waker: Waker) {
-        let mut timers = self.timers();
-        let is_next = timers.heap.peek().is_none_or(|next| due < next.0.due);
+        let mut timers = self.timers.lock();
+        let is_next = timers.next_due().is_none_or(|next| due < next);
         timers.count += 1;
         let number = timers.count;
-        timers.heap.push(Reverse(TimerEntry { due, number, waker }));
+        timers.wakers.insert((due, number), waker);
         drop(timers);
         if is_next {
             self.rescheduled.notify_one();
@@ -93,20 +82,17 @@ impl TimerThread {
 
     fn run(&self) {
         cleave_os::system().wake_thread_precisely();
-        let mut timers = self.timers();
+        let mut timers = self.timers.lock();
         loop {
             let now = Instant::now();
-            let mut due = Vec::new();
-            while timers.heap.peek().is_some_and(|next| next.0.due <= now) {
-                due.extend(timers.heap.pop());
-            }
+            let due = Vec::from_iter(timers.wakers.extract_if(..=(now, u64::MAX), |_, _| true));
             if !due.is_empty() {
                 drop(timers);
-                due.into_iter().for_each(|timer| timer.0.waker.wake());
-                timers = self.timers();
+                due.into_iter().for_each(|(_, waker)| waker.wake());
+                timers = self.timers.lock();
                 continue;
             }
-            match timers.heap.peek().map(|next| next.0.due - now) {
+            match timers.next_due().map(|next| next - now) {
                 Some(pause) => {
                     self.rescheduled.wait_for(&mut timers, pause);
                 }
@@ -116,23 +102,9 @@ impl TimerThread {
     }
 }
 
-impl PartialEq for TimerEntry {
-    fn eq(&self, other: &Self) -> bool {
-        self.number == other.number
-    }
-}
-
-impl Eq for TimerEntry {}
-
-impl PartialOrd for TimerEntry {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for TimerEntry {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        (self.due, self.number).cmp(&(other.due, other.number))
+impl Timers {
+    fn next_due(&self) -> Option<Instant> {
+        self.wakers.first_key_value().map(|((due, _), _)| *due)
     }
 }
 

@@ -14,7 +14,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use cleave_protocol::NetworkEmulation;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 
@@ -108,10 +108,6 @@ impl EmulatedUdpSocket {
         })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     /// Sends the datagrams that are due.
     fn flush_due(&self, state: &mut State, now: Instant) {
         while let Some(datagram) = state.outbound.pop(now) {
@@ -176,7 +172,7 @@ impl AsyncUdpSocket for EmulatedUdpSocket {
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         let now = Instant::now();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let segment = transmit.segment_size.unwrap_or(transmit.contents.len()).max(1);
         for datagram in transmit.contents.chunks(segment) {
             state.outbound.push(now, transmit.destination, datagram);
@@ -201,7 +197,7 @@ impl AsyncUdpSocket for EmulatedUdpSocket {
         meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
         let now = Instant::now();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         self.flush_due(&mut state, now);
         self.enqueue_received(&mut state, cx)?;
         let mut received = 0;
