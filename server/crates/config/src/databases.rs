@@ -10,6 +10,7 @@ use cleave_protocol::builtin::settings::{DatabaseSettings, HandlerSettings};
 use cleave_protocol::{DatabaseName, HandlerName, suggest};
 
 use super::quantity::bytes;
+use super::sections::refuse_without;
 use super::{Config, Error, Problem, store};
 
 /// The folder of the SQLite files, in the data folder.
@@ -52,12 +53,8 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
         let is_privileged = section.get("privileged", boolean).unwrap_or(false);
         if section.has("url") {
             section.refuse("size", "only a SQLite file has a size; remove this key or `url`");
-        } else {
-            section.refuse(
-                "privileged",
-                "has an effect only with `url`; add that or remove the key",
-            );
         }
+        refuse_without(&section, "privileged", "url");
         let header_line = section.locate(()).line;
         let database = Database {
             line: url.as_ref().map_or(header_line, |url| url.line),
@@ -72,12 +69,7 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
             file_bytes,
             is_privileged,
         };
-        if !section.has("migrations") {
-            section.refuse(
-                "baseline",
-                "has an effect only with `migrations`; add that or remove the key",
-            );
-        }
+        refuse_without(&section, "baseline", "migrations");
         section.report_unknown_keys();
         if let Some(name) = section.check(DatabaseName::parse(name)) {
             config.databases.insert(name, database);

@@ -72,20 +72,14 @@ impl Default for Ingress {
 impl Config {
     /// Returns the routes for the listener.
     pub fn ingress_routes(&self) -> IngressRoutes {
-        let Ingress {
-            root,
-            routes,
-            folders,
-            keep_prefix,
-            private,
-            ..
-        } = self.ingress.clone();
-        let folders = folders
+        let ingress = self.ingress.clone();
+        let folders = ingress
+            .folders
             .into_iter()
             .map(|(pattern, folder)| (pattern, self.resolve_path(&folder.value)));
-        IngressRoutes::new(root, routes, keep_prefix)
+        IngressRoutes::new(ingress.root, ingress.routes, ingress.keep_prefix)
             .with_folders(folders)
-            .with_private(private)
+            .with_private(ingress.private)
     }
 
     /// Returns false for a handler that is private or serves only some hosts. `/` would open it to everybody.

@@ -17,7 +17,7 @@ use jiff::tz::TimeZone;
 
 use super::Config;
 use super::quantity::{duration, rate};
-use super::sections::{DAY, MILLISECOND, MINUTE, YEAR, handler_name};
+use super::sections::{DAY, MILLISECOND, MINUTE, YEAR, handler_name, refuse_without};
 
 /// Number of concurrent attempts of a queue or of an order key.
 const CONCURRENCY: RangeInclusive<u32> = 1..=256;
@@ -125,12 +125,7 @@ fn subscription(section: &mut Section<'_, '_>) -> Option<Subscription> {
     let start = section
         .get("start", choice(&starts))
         .unwrap_or(ReplayFrom::Latest);
-    if !section.has("topic") {
-        section.refuse(
-            "start",
-            "has an effect only with `topic`; add that or remove the key",
-        );
-    }
+    refuse_without(section, "start", "topic");
     Some(Subscription { topic: topic?, start })
 }
 

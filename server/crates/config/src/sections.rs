@@ -420,6 +420,14 @@ fn slower_than(value: &str) -> Result<SlowThreshold, InvalidInput> {
         .map_err(|error| invalid!("{error}, or `p99`"))
 }
 
+/// Refuses `key` if the section lacks the key `needed`.
+pub(super) fn refuse_without(section: &Section<'_, '_>, key: &str, needed: &str) {
+    if !section.has(needed) {
+        let reason = format!("has an effect only with `{needed}`; add that or remove the key");
+        section.refuse(key, reason);
+    }
+}
+
 pub(super) fn handler_name(name: &str) -> Result<HandlerName, InvalidInput> {
     let handler = HandlerName::parse(name).map_err(|error| error.to_string())?;
     if handler.is_reserved() {
