@@ -271,6 +271,11 @@ pub fn map_title(status: &PlacementStatus) -> String {
     }
 }
 
+/// Capitalizes the first word and ends the text with one full stop.
+pub fn sentence(text: &str) -> String {
+    format!("{}.", sentence_case(text))
+}
+
 /// Capitalizes the first word and removes the final full stop.
 pub fn sentence_case(text: &str) -> String {
     let text = text.trim_end_matches('.');

@@ -27,6 +27,7 @@ use wasm_bindgen::JsCast;
 use wasm_bindgen::prelude::Closure;
 
 use super::navigation::is_remote;
+use super::optional::OptionalSignal;
 use super::while_shown;
 use super::{api, browser_storage};
 use crate::format::escape_bidi;
@@ -208,12 +209,8 @@ impl Live {
 
     /// Reads a handler, if it exists.
     pub fn handler<T>(self, name: &HandlerName, read: impl FnOnce(&Handler) -> T) -> Option<T> {
-        self.handlers.with(|list| {
-            list.items()
-                .iter()
-                .find(|handler| handler.name == *name)
-                .map(read)
-        })
+        self.handlers
+            .and_then(|all| all.iter().find(|handler| handler.name == *name).map(read))
     }
 
     /// Gives distinct colours to the handlers and services of traces. Without that, two services often share the colour

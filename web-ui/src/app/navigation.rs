@@ -9,6 +9,7 @@ use leptos::ev;
 use leptos::prelude::*;
 use wasm_bindgen::{JsCast, JsValue};
 
+use super::focus::focus;
 use crate::route::Route;
 
 /// Interval and number of the attempts to scroll back, while the page loads its content.
@@ -81,11 +82,7 @@ impl Navigation {
             self.write_address(route, false);
             window().scroll_to_with_x_and_y(0.0, 0.0);
             // Moves the focus to the new page, for screen readers and keyboard users.
-            let main = document().get_element_by_id("main");
-            if let Some(main) = main.and_then(|main| main.dyn_into::<web_sys::HtmlElement>().ok()) {
-                // Fails only if the element cannot have the focus. It can.
-                let _ = main.focus();
-            }
+            focus("#main");
         }
     }
 

@@ -24,15 +24,7 @@ pub fn list<T: Clone + Send + Sync + 'static>(
     empty: impl Fn() -> AnyView + Send + Sync + 'static,
     data: impl Fn() -> AnyView + Send + Sync + 'static,
 ) -> AnyView {
-    let face = Memo::new(move |_| {
-        state.with(|state| match state {
-            FetchState::Loading => DisplayState::Loading,
-            FetchState::Failed(problem) => DisplayState::Failed(problem.clone()),
-            FetchState::Ready(items) if items.is_empty() => DisplayState::Empty,
-            FetchState::Ready(_) => DisplayState::Data,
-        })
-    });
-    render(face, retry, empty, data)
+    render(state, Vec::is_empty, retry, empty, data)
 }
 
 /// Displays a single value: the placeholder, the error or `data`.
@@ -41,22 +33,24 @@ pub fn single<T: Send + Sync + 'static>(
     retry: impl Fn() + Copy + Send + Sync + 'static,
     data: impl Fn() -> AnyView + Send + Sync + 'static,
 ) -> AnyView {
-    let face = Memo::new(move |_| {
-        state.with(|state| match state {
-            FetchState::Loading => DisplayState::Loading,
-            FetchState::Failed(problem) => DisplayState::Failed(problem.clone()),
-            FetchState::Ready(_) => DisplayState::Data,
-        })
-    });
-    render(face, retry, || ().into_any(), data)
+    render(state, |_| false, retry, || ().into_any(), data)
 }
 
-fn render(
-    face: Memo<DisplayState>,
+fn render<T: Send + Sync + 'static>(
+    state: RwSignal<FetchState<T>>,
+    is_empty: fn(&T) -> bool,
     retry: impl Fn() + Copy + Send + Sync + 'static,
     empty: impl Fn() -> AnyView + Send + Sync + 'static,
     data: impl Fn() -> AnyView + Send + Sync + 'static,
 ) -> AnyView {
+    let face = Memo::new(move |_| {
+        state.with(|state| match state {
+            FetchState::Loading => DisplayState::Loading,
+            FetchState::Failed(problem) => DisplayState::Failed(problem.clone()),
+            FetchState::Ready(value) if is_empty(value) => DisplayState::Empty,
+            FetchState::Ready(_) => DisplayState::Data,
+        })
+    });
     (move || match face.get() {
         DisplayState::Loading => skeleton(),
         DisplayState::Empty => empty(),

@@ -8,7 +8,7 @@ use leptos::prelude::*;
 use super::prose;
 
 /// Question of a button, with its error.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct Question {
     /// Effect of the action. The question is shown while there is one.
     warning: RwSignal<Option<String>>,
@@ -44,10 +44,7 @@ pub fn button_after(
     prepare: impl Fn(Question) + Send + Sync + 'static,
     act: impl Fn(RwSignal<Option<String>>) + Clone + Send + Sync + 'static,
 ) -> AnyView {
-    let question = Question {
-        warning: RwSignal::new(None),
-        error: RwSignal::new(None),
-    };
+    let question = Question::default();
     let has_asked = StoredValue::new(false);
     let prepare = StoredValue::new(prepare);
     let press = move |_| {

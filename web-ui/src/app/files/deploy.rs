@@ -410,7 +410,7 @@ impl Deploy {
 
     /// Says what a file is composed of, with the button that takes it apart.
     fn parts(self, id: u32, name: &HandlerName, composition: &Composition) -> AnyView {
-        let sentence = |text: String| prose::with_code(&format!("{}.", headlines::sentence_case(&text)));
+        let description = headlines::sentence(&composition.describe());
         let name = name.clone();
         let button = composition.can_come_apart().then(|| {
             view! {
@@ -419,7 +419,7 @@ impl Deploy {
                     <span class="small soft">" Then you can measure their split."</span></p>
             }
         });
-        view! { <p data-parts="">{sentence(composition.describe())}</p>  {button} }.into_any()
+        view! { <p data-parts="">{prose::with_code(&description)}</p>  {button} }.into_any()
     }
 
     fn result(self, id: u32, handler: &Handler) -> AnyView {
@@ -429,8 +429,7 @@ impl Deploy {
             .as_ref()
             .map(|composition| self.parts(id, name, composition));
         let warnings: Vec<_> = deployment::other_warnings(handler)
-            .map(|warning| format!("{}.", headlines::sentence_case(warning)))
-            .map(|text| view! { <p class="small warn">{prose::with_code(&text)}</p> })
+            .map(|text| view! { <p class="small warn">{prose::with_code(&headlines::sentence(text))}</p> })
             .collect();
         let page = format!("/handlers/{name}");
         let label = format!("Open the page of {name}");
@@ -445,11 +444,7 @@ impl Deploy {
 }
 
 fn failure(problem: &Problem) -> AnyView {
-    let text = format!(
-        "{}: {}.",
-        problem.title,
-        headlines::sentence_case(&problem.detail)
-    );
+    let text = format!("{}: {}", problem.title, headlines::sentence(&problem.detail));
     let login = (problem.code == "role-required")
         .then(|| view! { <p><a href="/login" target="_self">"Log in with another token"</a></p> });
     view! { <p class="bad" data-failed="">{prose::with_code(&text)}</p> {login} }.into_any()

@@ -197,12 +197,8 @@ pub fn page() -> AnyView {
         })
     };
     let about = move || {
-        edges.costs.with(|costs| {
-            costs
-                .ready()
-                .filter(|_| !is_external.get())
-                .map(|costs| edge_costs::coverage(costs, period.get()))
-        })
+        let coverage = edges.costs.map(|costs| edge_costs::coverage(costs, period.get()));
+        coverage.filter(|_| !is_external.get())
     };
     // Depends only on the set of edges. Values are updated in place.
     let data = move || {

@@ -188,19 +188,11 @@ fn history(detail: Detail, shown: canary::Shown, name: &HandlerName) -> AnyView 
 }
 
 fn warnings_card(handler: &Handler) -> AnyView {
+    let file = String::from_iter(handler.file.iter().map(|file| format!("{file}: ")));
     let (title, text) = match &handler.state {
         HandlerState::Rejected { reason, remedy } => (
             "This file was rejected",
-            format!(
-                "{}{}. {}.",
-                handler
-                    .file
-                    .iter()
-                    .map(|file| format!("{file}: "))
-                    .collect::<String>(),
-                headlines::sentence_case(reason),
-                headlines::sentence_case(remedy)
-            ),
+            format!("{file}{} {}", headlines::sentence(reason), headlines::sentence(remedy)),
         ),
         HandlerState::Down { .. } if handler.stopped => (
             "This handler is stopped",
@@ -213,7 +205,7 @@ fn warnings_card(handler: &Handler) -> AnyView {
         _ => ("", String::new()),
     };
     let warnings: Vec<_> = deployment::other_warnings(handler)
-        .map(|warning| view! { <li>{prose::with_code(&format!("{}.", headlines::sentence_case(warning)))}</li> })
+        .map(|warning| view! { <li>{prose::with_code(&headlines::sentence(warning))}</li> })
         .collect();
     view! {
         {(!text.is_empty()).then(|| view! { <section class="card note bad-note"><h2>{title}</h2><p>{prose::with_code(&text)}</p></section> })}

@@ -12,6 +12,7 @@ use crate::app::files::files;
 use crate::app::live::{Live, live};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::shell;
+use crate::headlines::sentence;
 use crate::{format, headlines};
 
 const COLUMNS: [Column<'static>; 8] = [
@@ -140,21 +141,12 @@ fn row(live: Live, canaries: Canaries, name: HandlerName) -> impl IntoView {
 fn problems(handler: &Handler) -> Vec<String> {
     let mut all = match &handler.state {
         HandlerState::Rejected { reason, remedy } => {
-            vec![format!(
-                "{}. {}.",
-                headlines::sentence_case(reason),
-                headlines::sentence_case(remedy)
-            )]
+            vec![format!("{} {}", sentence(reason), sentence(remedy))]
         }
-        HandlerState::Down { reason } => vec![format!("{}.", headlines::sentence_case(reason))],
+        HandlerState::Down { reason } => vec![sentence(reason)],
         HandlerState::Serving | HandlerState::Loading => Vec::new(),
     };
-    all.extend(
-        handler
-            .warnings
-            .iter()
-            .map(|warning| format!("{}.", headlines::sentence_case(warning))),
-    );
+    all.extend(handler.warnings.iter().map(|warning| sentence(warning)));
     all
 }
 

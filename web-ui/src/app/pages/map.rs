@@ -177,7 +177,7 @@ impl MapState {
         let fetched_layout = RwSignal::new(FetchState::Loading);
         let hidden = Memo::new(move |_| address.with(|address| address.hidden.clone()));
         let layout = find_bar::visible_layout(fetched_layout, hidden);
-        let change = placement_change::ChangeState::new();
+        let change = placement_change::ChangeState::default();
         let shows_costs =
             Memo::new(move |_| change.is_active() || address.with(|address| address.change.is_some()));
         let view = Self {

@@ -65,10 +65,7 @@ fn fill_charts(live: Live) {
 /// Returns the CPU usage and memory of all nodes together, which is the price of a placement.
 fn totals(live: Live) -> AnyView {
     let cpu = move || {
-        if live
-            .nodes
-            .with(|nodes| nodes.items().iter().any(|node| node.cpu_seconds.is_none()))
-        {
+        if live.nodes.any_item(|node| node.cpu_seconds.is_none()) {
             return NOT_KNOWN.to_owned();
         }
         let total = live.cpu.with(|cpu| cpu.values().sum::<f64>());

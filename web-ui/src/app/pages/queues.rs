@@ -131,17 +131,8 @@ fn durability_warnings(live: Live) -> AnyView {
 
 fn table(live: Live) -> AnyView {
     let names = move || live.queues.map_items(|queue| queue.name.clone());
-    view! {
-        {durability_warnings(live)}
-        <table class="rows">
-            {table::head(&COLUMNS)}
-            <tbody>
-                <For each=names key=Clone::clone children=move |name| row(live, name) />
-            </tbody>
-        </table>
-        {table::explanations(&COLUMNS)}
-    }
-    .into_any()
+    let rows = view! { <For each=names key=Clone::clone children=move |name| row(live, name) /> };
+    view! { {durability_warnings(live)} {table::table("rows", &COLUMNS, rows)} }.into_any()
 }
 
 fn row(live: Live, name: QueueName) -> AnyView {

@@ -14,7 +14,7 @@ use crate::app::components::{confirm, prose};
 use crate::app::live::{FetchState, LiveList, fetch_items_into, fetch_on_connect};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::{api, shell, while_shown};
-use crate::{format, headlines};
+use crate::{external, format, headlines};
 
 const COLUMNS: [Column<'static>; 2] = [
     Column::new(
@@ -54,10 +54,8 @@ impl Canaries {
         fetch_on_connect(move || canaries.fetch());
 
         let interval = Memo::new(move |_| {
-            let running = canaries
-                .0
-                .find_item(|canary| canary.state == CanaryState::Running);
-            if running.is_some() { POLL_INTERVAL } else { IDLE_POLL_INTERVAL }
+            let is_running = canaries.0.any_item(|canary| canary.state == CanaryState::Running);
+            if is_running { POLL_INTERVAL } else { IDLE_POLL_INTERVAL }
         });
         Effect::new(move |_| while_shown::repeat(interval.get(), move || canaries.fetch()));
         canaries
@@ -128,8 +126,7 @@ fn comparison(shown: &Canary) -> AnyView {
     let notes: Vec<_> = shown
         .notes
         .iter()
-        .map(|note| format!("{}.", headlines::sentence_case(note)))
-        .map(|note| view! { <p class="small warn">{prose::with_code(&note)}</p> })
+        .map(|note| view! { <p class="small warn">{prose::with_code(&headlines::sentence(note))}</p> })
         .collect();
     view! {
         <p class="small soft">{format!("Started at {}. {about}", shell::time_of_day(shown.started_unix_ms))}</p>
@@ -141,8 +138,8 @@ fn comparison(shown: &Canary) -> AnyView {
                 {row("calls", |stats| format::count(stats.calls))}
                 {row("failed", |stats| part(stats.failed, stats))}
                 {row("returned errors", |stats| part(stats.returned_errors, stats))}
-                {row("p50", |stats| latency(stats.p50_ns))}
-                {row("p99", |stats| latency(stats.p99_ns))}
+                {row("p50", |stats| external::duration(stats.p50_ns))}
+                {row("p99", |stats| external::duration(stats.p99_ns))}
             </tbody>
         </table>
         {table::explanations(&COLUMNS)}
@@ -160,10 +157,6 @@ fn part(count: u64, stats: &VersionStats) -> String {
             percent(count as f64 / stats.calls as f64)
         ),
     }
-}
-
-fn latency(ns: Option<u64>) -> String {
-    ns.map_or_else(|| "–".to_owned(), format::duration)
 }
 
 fn controls(shown: Shown, name: &HandlerName) -> AnyView {

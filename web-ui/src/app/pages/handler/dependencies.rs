@@ -70,13 +70,8 @@ fn edge_table(
 ) -> AnyView {
     let live = live();
     let edges = Memo::new(move |_| {
-        live.edges.with(|list| {
-            list.items()
-                .iter()
-                .filter(|edge| is_own(edge))
-                .cloned()
-                .collect::<Vec<_>>()
-        })
+        live.edges
+            .map_or_default(|all| Vec::from_iter(all.iter().filter(|edge| is_own(edge)).cloned()))
     });
     let is_empty = Memo::new(move |_| edges.with(Vec::is_empty));
     let rows = move || {

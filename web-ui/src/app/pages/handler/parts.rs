@@ -63,7 +63,7 @@ fn body(name: &HandlerName, file: &ComposedFile) -> AnyView {
     let links = Vec::from_iter(file.inner_parts.iter().map(badges::handler_link));
     let is_empty = links.is_empty();
     view! {
-        <p>{prose::with_code(&format!("{}.", headlines::sentence_case(&step.text)))}</p>
+        <p>{prose::with_code(&headlines::sentence(&step.text))}</p>
         <p class="buttons" hidden=is_empty>{links}</p>
     }
     .into_any()

@@ -51,7 +51,7 @@ impl PendingChange {
 }
 
 /// State of the proposed and the submitted change.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct ChangeState {
     pub drag: RwSignal<Option<DragState>>,
     /// Handler with an open menu.
@@ -61,20 +61,9 @@ pub struct ChangeState {
 }
 
 impl ChangeState {
-    pub fn new() -> Self {
-        Self {
-            drag: RwSignal::new(None),
-            menu: RwSignal::new(None),
-            pending: RwSignal::new(None),
-            error: RwSignal::new(None),
-        }
-    }
-
     /// Returns true while the user chooses a move, or sees its outcome.
     pub fn is_active(self) -> bool {
-        self.drag.with(Option::is_some)
-            || self.menu.with(Option::is_some)
-            || self.pending.with(Option::is_some)
+        self.drag.is_some() || self.menu.is_some() || self.pending.is_some()
     }
 }
 

@@ -135,10 +135,7 @@ fn progress(live: Live, settled: bool, requested: Option<Mode>) -> AnyView {
             ExperimentKind::Comparison => " Any change ends it.",
             ExperimentKind::LoadTest => "",
         };
-        let text = format!(
-            "{}.{consequence}",
-            headlines::sentence_case(&experiment.to_string())
-        );
+        let text = headlines::sentence(&experiment.to_string()) + consequence;
         return view! { <span class="small" data-experiment="">{text}</span> }.into_any();
     }
 
@@ -149,9 +146,7 @@ fn progress(live: Live, settled: bool, requested: Option<Mode>) -> AnyView {
         }
         if settled {
             let notes = placement.notes.iter();
-            let mut text: Vec<String> = notes
-                .map(|note| format!("{}.", headlines::sentence_case(note)))
-                .collect();
+            let mut text: Vec<String> = notes.map(|note| headlines::sentence(note)).collect();
             if placement.actual != placement.file {
                 text.push(format!("A restart goes back to “{}”.", placement.file));
             }

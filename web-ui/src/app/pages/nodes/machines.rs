@@ -82,14 +82,8 @@ fn cluster_card() -> AnyView {
 
 fn table(machines: Machines) -> AnyView {
     let names = move || machines.map_items(|machine| machine.name.clone());
-    view! {
-        <table class="rows">
-            {table::head(&COLUMNS)}
-            <tbody><For each=names key=Clone::clone children=move |name| row(machines, name) /></tbody>
-        </table>
-        {table::explanations(&COLUMNS)}
-    }
-    .into_any()
+    let rows = view! { <For each=names key=Clone::clone children=move |name| row(machines, name) /> };
+    table::table("rows", &COLUMNS, rows)
 }
 
 fn row(machines: Machines, name: MachineName) -> AnyView {

@@ -65,15 +65,7 @@ pub fn of_failure(state: TraceState) -> AnyView {
 
     let cards =
         |detail: &CallDetail| stack_traces(&Vec::from_iter([&detail.own].into_iter().chain(&detail.server)));
-    (move || {
-        shown.with(|shown| {
-            shown
-                .as_ref()
-                .filter(|_| state.selected.get().is_none())
-                .map(cards)
-        })
-    })
-    .into_any()
+    (move || shown.and_then(|detail| state.selected.is_none().then(|| cards(detail)))).into_any()
 }
 
 fn stack_traces(spans: &[&SpanRow]) -> AnyView {

@@ -106,7 +106,7 @@ fn attribute_text(spans: &[&SpanRow], key: &str) -> Option<String> {
         .filter(|(name, _)| name.as_ref() == key)
         .map(|(_, value)| value.to_string())
         .collect();
-    (!effects.is_empty()).then(|| format!("{}.", headlines::sentence_case(&effects.join(", "))))
+    (!effects.is_empty()).then(|| headlines::sentence(&effects.join(", ")))
 }
 
 /// Returns the path from the root to the call.
