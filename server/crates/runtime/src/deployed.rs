@@ -223,7 +223,7 @@ impl Deployed {
         };
         let shared = if is_shared {
             let spec = link_context.instance_spec(handler_context, &settings, &folders, &pre, &artifact)?;
-            Some(SharedPool::new(spec, Arc::clone(&stats), shedding))
+            Some(SharedPool::new(spec, shedding))
         } else {
             None
         };
@@ -259,9 +259,7 @@ impl Deployed {
 
     /// Returns the counters of the handler's instances, which the next version continues.
     pub(super) fn stats(&self) -> &Arc<InstanceStats> {
-        self.shared
-            .as_ref()
-            .map_or_else(|| self.pool.stats(), SharedPool::stats)
+        self.pool.stats()
     }
 
     pub(super) fn instance_stats(&self) -> InstanceMetrics {

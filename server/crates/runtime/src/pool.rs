@@ -23,7 +23,7 @@ use cleave_call::policy::Shedding;
 use cleave_protocol::control::{InstanceMetrics, InstancePolicy};
 use cleave_protocol::format::plural;
 use cleave_protocol::{CallError, ErrorCode, HandlerName};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::deployed::Deployed;
@@ -163,7 +163,7 @@ impl InstancePool {
     }
 
     fn take_unused(&self) -> Option<Instance> {
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         let position = idle.iter().position(|idle| idle.instance.is_unused())?;
         self.prewarm_target.notify_removed();
         Some(idle.remove(position).instance)
@@ -171,7 +171,7 @@ impl InstancePool {
 
     /// Takes an idle instance that has served a call.
     fn take_started(&self) -> Option<Instance> {
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         let position = idle.iter().rposition(|idle| idle.instance.uses() > 0)?;
         Some(idle.remove(position).instance)
     }
@@ -261,7 +261,7 @@ impl InstancePool {
             }
             return Some(end);
         }
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         // With the lock, because the idle instances are dropped right after a change of the parts.
         if let Some(end) = instance.end_of_file_instance() {
             return Some(end);
@@ -279,7 +279,7 @@ impl InstancePool {
     /// Returns a permit to prewarm an instance if there are fewer idle ones than wanted.
     pub(super) fn try_prewarm(&self) -> Option<PrewarmPermit<'_>> {
         let permit = self.permits.try_take().then(|| PrewarmPermit { pool: self })?;
-        let free = self.idle().len();
+        let free = self.idle.lock().len();
         let in_use = self.limit as usize - self.permits.free();
         let has_capacity = free + in_use <= self.limit as usize && free < IDLE_MAX;
         (has_capacity && self.prewarm_target.should_prewarm(free)).then_some(permit)
@@ -297,7 +297,7 @@ impl InstancePool {
     /// Drops instances that were idle for too long, except the minimum that is kept warm.
     pub(super) fn drop_idle(&self, now: Instant) {
         let idle_for_max = if self.start_gate.is_some() { LATE_START_IDLE_FOR_MAX } else { IDLE_FOR_MAX };
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         let spare = idle.len().saturating_sub(self.prewarm_target.min_idle());
         let is_old = |seen: Option<Instant>| {
             seen.is_some_and(|seen| now.saturating_duration_since(seen) >= idle_for_max)
@@ -316,7 +316,7 @@ impl InstancePool {
 
     /// Drops the instances that were idle for the longest time, to make room for those of other handlers.
     pub(super) fn drop_surplus(&self, count: usize) {
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         let count = count.min(idle.len());
         let dropped: Vec<_> = idle.drain(..count).collect();
         drop(idle);
@@ -326,21 +326,17 @@ impl InstancePool {
 
     /// Drops all idle instances, because another version or node takes over.
     pub(super) fn drop_all_idle(&self) {
-        let dropped = std::mem::take(&mut *self.idle());
+        let dropped = std::mem::take(&mut *self.idle.lock());
         self.stats
             .count_ended(TerminationReason::Undeployed, dropped.len() as u64);
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<IdleInstance>> {
-        self.idle.lock()
-    }
-
     pub(super) fn idle_count(&self) -> usize {
-        self.idle().len()
+        self.idle.lock().len()
     }
 
     pub(super) fn instance_stats(&self) -> InstanceMetrics {
-        let idle = self.idle().len() as u64;
+        let idle = self.idle.lock().len() as u64;
         let busy = self.busy() as u64;
         InstanceMetrics {
             idle,
@@ -352,7 +348,7 @@ impl InstancePool {
 
 impl Drop for InstancePool {
     fn drop(&mut self) {
-        let idle = self.idle().len() as u64;
+        let idle = self.idle.lock().len() as u64;
         self.stats.count_ended(TerminationReason::Undeployed, idle);
     }
 }
@@ -390,7 +386,9 @@ impl Checkout {
     /// Takes the instance that was used last, if one is idle.
     fn take_idle(&mut self) {
         let pool = &self.deployed.pool;
-        let Some(idle) = pool.idle().pop() else { return };
+        let Some(idle) = pool.idle.lock().pop() else {
+            return;
+        };
         if self.deployed.starts_late && idle.instance.uses() == 0 {
             pool.stats.count_late_start();
         }
@@ -506,7 +504,7 @@ impl PrewarmPermit<'_> {
 
     /// Adds the created instance to the pool.
     pub(super) fn release(self, instance: Instance) {
-        let mut idle = self.pool.idle();
+        let mut idle = self.pool.idle.lock();
         // Calls take the last one. It should be a used one, because a first call can be slow.
         let idle_since = idle.first().and_then(|oldest| oldest.idle_since);
         idle.insert(0, IdleInstance { instance, idle_since });

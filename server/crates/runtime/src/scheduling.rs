@@ -166,7 +166,7 @@ impl CpuPermit {
     /// Releases the permit, because the guest is not running.
     pub(super) fn release(&self) {
         if self.has_permit.load(Ordering::Relaxed) && self.has_permit.swap(false, Ordering::AcqRel) {
-            self.permit().take();
+            self.permit.lock().take();
             if !self.is_preempted() || self.slices.load(Ordering::Relaxed) >= TURN_SLICES {
                 self.set_turn(None);
             }
@@ -174,12 +174,8 @@ impl CpuPermit {
     }
 
     fn set_permit(&self, permit: OwnedSemaphorePermit) {
-        *self.permit() = Some(permit);
+        *self.permit.lock() = Some(permit);
         self.has_permit.store(true, Ordering::Release);
-    }
-
-    fn permit(&self) -> parking_lot::MutexGuard<'_, Option<OwnedSemaphorePermit>> {
-        self.permit.lock()
     }
 }
 

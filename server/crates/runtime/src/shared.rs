@@ -33,7 +33,7 @@ use cleave_common::shutdown::Tasks;
 use cleave_protocol::control::{InstanceMetrics, InstancePolicy};
 use cleave_protocol::format::plural;
 use cleave_protocol::{CallError, ErrorCode, HandlerName};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 use wasmtime::component::InstancePre;
 
@@ -132,7 +132,6 @@ struct PoolState {
     waiting: Arc<WaitQueue>,
     /// The number of instances since the last update that a call had to wait for.
     cold_starts: AtomicU32,
-    stats: Arc<InstanceStats>,
     prewarm_target: PrewarmTarget,
 }
 
@@ -177,36 +176,25 @@ impl Drop for CallPermit {
 }
 
 impl SharedPool {
-    /// Creates a pool that counts its instances in `stats`.
-    pub(super) fn new(spec: InstanceSpec, stats: Arc<InstanceStats>, shedding: &Arc<Shedding>) -> Self {
-        Self::with_spec(Arc::new(spec), stats, shedding, false)
+    /// Creates the pool of a handler.
+    pub(super) fn new(spec: InstanceSpec, shedding: &Arc<Shedding>) -> Self {
+        Self::with_spec(Arc::new(spec), shedding, false)
     }
 
     /// Creates the pool of a member of a file instance.
     pub(super) fn for_member(&self) -> Self {
-        let inner = &self.inner;
-        Self::with_spec(
-            Arc::clone(&inner.spec),
-            Arc::clone(&inner.stats),
-            &inner.shedding,
-            true,
-        )
+        Self::with_spec(Arc::clone(&self.inner.spec), &self.inner.shedding, true)
     }
 
     /// Returns true if this is the pool of a member whose instance has ended.
     pub(super) fn has_lost_member(&self) -> bool {
         self.inner.is_member && {
-            let slots = self.inner.slots();
+            let slots = self.inner.slots.lock();
             slots.next > 0 && slots.serving.is_empty()
         }
     }
 
-    fn with_spec(
-        spec: Arc<InstanceSpec>,
-        stats: Arc<InstanceStats>,
-        shedding: &Arc<Shedding>,
-        is_member: bool,
-    ) -> Self {
+    fn with_spec(spec: Arc<InstanceSpec>, shedding: &Arc<Shedding>, is_member: bool) -> Self {
         let mut limits = spec.policy.limits;
         if is_member {
             limits.instances_max = 1;
@@ -244,7 +232,6 @@ impl SharedPool {
             slots: Mutex::default(),
             capacity_freed: Notify::new(),
             cold_starts: AtomicU32::new(0),
-            stats,
             prewarm_target,
         };
         Self {
@@ -259,11 +246,6 @@ impl SharedPool {
     /// Returns the handler with its policy and counters, for errors.
     pub(super) fn context(&self) -> HandlerContext<'_> {
         self.inner.spec.context()
-    }
-
-    /// Returns the counters of the handler's instances, which the next version continues.
-    pub(super) fn stats(&self) -> &Arc<InstanceStats> {
-        &self.inner.stats
     }
 
     /// Assigns a job to an instance, and waits for free capacity until the deadline.
@@ -306,7 +288,7 @@ impl SharedPool {
     /// Starts an instance if there are fewer idle ones than wanted. Returns true if it did.
     pub(super) fn prewarm_one(&self) -> bool {
         let inner = &self.inner;
-        let mut slots = inner.slots();
+        let mut slots = inner.slots.lock();
         if !inner.prewarm_target.should_prewarm(slots.free()) || !inner.can_start_instance(&slots) {
             return false;
         }
@@ -324,7 +306,7 @@ impl SharedPool {
 
     /// Retires instances that were idle for [`IDLE_FOR_MAX`], except the minimum that is kept warm.
     pub(super) fn drop_idle(&self, now: Instant) {
-        let mut slots = self.inner.slots();
+        let mut slots = self.inner.slots.lock();
         let mut spare = slots.free().saturating_sub(self.inner.prewarm_target.min_idle());
         let Slots {
             serving, retiring, ..
@@ -340,7 +322,7 @@ impl SharedPool {
             }
             spare -= 1;
             *retiring += 1;
-            self.inner.stats.count_ended(TerminationReason::Idle, 1);
+            self.inner.spec.stats.count_ended(TerminationReason::Idle, 1);
             false
         });
     }
@@ -367,7 +349,7 @@ impl SharedPool {
         is_chosen: impl Fn(&InstanceSlot) -> bool,
         end: TerminationReason,
     ) {
-        let mut slots = self.inner.slots();
+        let mut slots = self.inner.slots.lock();
         let chosen = slots
             .serving
             .iter()
@@ -380,16 +362,16 @@ impl SharedPool {
     }
 
     pub(super) fn idle_count(&self) -> usize {
-        self.inner.slots().free()
+        self.inner.slots.lock().free()
     }
 
     pub(super) fn instance_stats(&self) -> InstanceMetrics {
-        let slots = self.inner.slots();
+        let slots = self.inner.slots.lock();
         let idle = slots.free();
         InstanceMetrics {
             idle: idle as u64,
             busy: (slots.serving.len() - idle + slots.retiring) as u64,
-            ..self.inner.stats.snapshot()
+            ..self.inner.spec.stats.snapshot()
         }
     }
 }
@@ -397,11 +379,12 @@ impl SharedPool {
 impl Drop for SharedPool {
     fn drop(&mut self) {
         // When their channels close, the tasks finish their calls and end.
-        let mut slots = self.inner.slots();
+        let mut slots = self.inner.slots.lock();
         let retired = slots.serving.len();
         slots.retiring += retired;
         slots.serving.clear();
         self.inner
+            .spec
             .stats
             .count_ended(TerminationReason::Undeployed, retired as u64);
     }
@@ -421,10 +404,6 @@ impl Slots {
 }
 
 impl PoolState {
-    fn slots(&self) -> MutexGuard<'_, Slots> {
-        self.slots.lock()
-    }
-
     /// Chooses the instance for another call.
     ///
     /// The order of preference is: the least loaded busy instance below a quarter of its capacity, an idle one, a new
@@ -474,7 +453,7 @@ impl PoolState {
 
     /// Assigns a job to an instance with free capacity, or returns it.
     fn try_assign(self: &Arc<Self>, job: Job) -> Result<(), Box<Job>> {
-        let mut slots = self.slots();
+        let mut slots = self.slots.lock();
         let (chosen, uses_max) = match job.call.program {
             Some(_) => (self.choose_unused_slot(&mut slots, job.call.deadline), 1),
             None => (self.choose_slot(&mut slots, job.call.deadline), self.uses_max),
@@ -539,7 +518,7 @@ impl PoolState {
             state: Arc::clone(&state),
             idle_since: None,
         });
-        self.stats.count_made(is_cold);
+        self.spec.stats.count_made(is_cold);
         let driver = instance_task::InstanceTask::new(Arc::clone(self), id, state, jobs);
         self.spec.tasks.spawn("instance", driver.run(deadline));
     }
@@ -551,20 +530,20 @@ impl PoolState {
         };
         slots.serving.swap_remove(at);
         slots.retiring += 1;
-        self.stats.count_ended(end, 1);
+        self.spec.stats.count_ended(end, 1);
         true
     }
 
     /// Retires an instance and wakes the waiting calls.
     fn retire(&self, id: u64, end: TerminationReason) {
-        if self.retire_slot(&mut self.slots(), id, end) {
+        if self.retire_slot(&mut self.slots.lock(), id, end) {
             self.capacity_freed.notify_waiters();
         }
     }
 
     /// Records that an instance's task has ended.
     fn instance_ended(&self, id: u64, end: TerminationReason) {
-        let mut slots = self.slots();
+        let mut slots = self.slots.lock();
         self.retire_slot(&mut slots, id, end);
         slots.retiring = slots.retiring.saturating_sub(1);
         drop(slots);

@@ -79,8 +79,8 @@ pub(super) struct ActiveCall {
     /// Its name in errors.
     pub(super) name: CallName,
     pub(super) call: CallContext,
-    /// The sender of the result, until it is used.
-    pub(super) answer: Option<oneshot::Sender<JobResult>>,
+    /// The sender of the result.
+    pub(super) answer: oneshot::Sender<JobResult>,
     /// Cancelled when the caller no longer waits for the result.
     pub(super) cancelled: CancellationToken,
     /// Fails the call if its guest cannot continue.
@@ -97,7 +97,7 @@ impl ActiveCall {
         Self {
             name: call.name.clone(),
             call,
-            answer: Some(answer),
+            answer,
             cancelled,
             failed: Some(failed),
         }

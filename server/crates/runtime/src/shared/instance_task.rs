@@ -143,7 +143,7 @@ impl InstanceTask {
                     }
                     Ok(tick(store.data_mut(), id))
                 });
-                self.pool.stats.record_start_time(began.elapsed());
+                spec.stats.record_start_time(began.elapsed());
                 Ok((store, instance))
             }
             Ok(Err(error)) => {
@@ -475,9 +475,6 @@ fn send_result(
     cold: bool,
 ) {
     active_call.call.end_late_span(outcome.as_mut().err());
-    let Some(sender) = active_call.answer.take() else {
-        return;
-    };
     let context = (outcome.is_err() && active_call.call.trace.sampled).then_some(active_call.call);
     let ended = EndedCall {
         outcome,
@@ -485,5 +482,5 @@ fn send_result(
         started_at: since,
         cold,
     };
-    ended.send_to(sender);
+    ended.send_to(active_call.answer);
 }
