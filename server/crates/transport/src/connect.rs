@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cleave_protocol::frame::PEER_ALPN;
 use cleave_protocol::{CallError, ErrorCode};
 use futures_util::FutureExt;
 use quinn::ConnectionError;
@@ -92,7 +93,7 @@ impl PeerTransport {
         loop {
             // Read before the certificate itself. At worst the connection counts as outdated and is replaced.
             let cert_generation = self.cert_generation();
-            let mut config = quinn::ClientConfig::new(self.tls.load().quic_client(&peer.node));
+            let mut config = quinn::ClientConfig::new(self.tls.load().quic_client(&peer.node, PEER_ALPN));
             config.transport_config(self.quic_config.transport(address.ip()));
             let connecting = self.endpoint.connect_with(config, address, SERVER_NAME)?;
             match timeout_at(until, connecting).await {

@@ -183,7 +183,7 @@ impl PeerTransport {
         let mut out = BytesMut::new();
         // Read before the exports: the answer promises everything that was exported before the request.
         let sync_due = peer_connection.sync_due();
-        let exports = self.exports();
+        let exports = self.exports.load();
         let new_entries = if sent.exports < exports.len() {
             exports.entries_since(sent.exports)
         } else {

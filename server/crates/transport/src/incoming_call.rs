@@ -318,8 +318,6 @@ impl IncomingCall {
             let authorized = timeout(AUTHORIZATION_TIMEOUT, async {
                 loop {
                     let changed = self.connection.peer.callers_changed.notified();
-                    tokio::pin!(changed);
-                    changed.as_mut().enable();
                     match self.try_authorize(ids) {
                         Ok(decided) => return decided,
                         Err(other) => denied = other,

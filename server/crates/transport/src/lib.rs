@@ -64,7 +64,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use arc_swap::{ArcSwap, ArcSwapOption, Guard};
+use arc_swap::{ArcSwap, ArcSwapOption};
 use cleave_call::dispatch::Dispatcher;
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::control::{Control, RejectionCounters};
@@ -526,10 +526,6 @@ impl PeerTransport {
             .values()
             .flat_map(|peer| peer.connections().connections.clone())
             .collect()
-    }
-
-    fn exports(&self) -> Guard<Arc<Exports>> {
-        self.exports.load()
     }
 
     /// Returns the function with this id, if it is served.

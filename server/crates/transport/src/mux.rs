@@ -78,10 +78,6 @@ impl Mux {
         })
     }
 
-    fn streams(&self) -> MutexGuard<'_, Streams> {
-        self.streams.lock()
-    }
-
     /// Releases the lock, and wakes the write loop if it has something to send.
     fn wake_writer(&self, streams: MutexGuard<'_, Streams>) {
         let has_output = streams.has_output();
@@ -107,7 +103,7 @@ impl Mux {
             .await
             .expect("the semaphore is never closed");
         let id = {
-            let mut streams = self.streams();
+            let mut streams = self.streams.lock();
             if let Some(reason) = streams.close_reason() {
                 let reason = Arc::clone(reason);
                 return Err(ConnectionLost::Mux { reason, unsent: true });
@@ -121,7 +117,7 @@ impl Mux {
     pub async fn accept(self: &Arc<Self>) -> Result<(Sender, Receiver), ConnectionLost> {
         loop {
             {
-                let mut streams = self.streams();
+                let mut streams = self.streams.lock();
                 if let Some(id) = streams.accept() {
                     drop(streams);
                     return Ok(self.stream_pair(id));
@@ -146,7 +142,7 @@ impl Mux {
 
     /// Ends all streams and [`Mux::run`].
     pub(crate) fn close(&self, reason: &str) {
-        self.streams().close(reason);
+        self.streams.lock().close(reason);
         self.closed.cancel();
         self.has_new_stream.notify_one();
         self.has_queue_room.notify_waiters();
@@ -174,7 +170,7 @@ impl Mux {
         let mut out = BytesMut::with_capacity(READ_BYTES);
         loop {
             let (had_room, open_streams) = {
-                let mut streams = self.streams();
+                let mut streams = self.streams.lock();
                 let had_room = streams.has_queue_room();
                 streams.write_batch(&mut out);
                 (had_room, streams.open_streams())
@@ -221,7 +217,7 @@ impl Mux {
     fn handle_frames(&self, bytes: &mut BytesMut) -> Result<usize, FrameError> {
         let mut has_fresh = false;
         let mut missing = 0;
-        let mut streams = self.streams();
+        let mut streams = self.streams.lock();
         while let Some((head, taken)) = decode_mux(bytes)? {
             missing = (taken + head.len).saturating_sub(bytes.len());
             if missing > 0 {
@@ -248,7 +244,7 @@ struct HalfStream {
 
 impl Drop for HalfStream {
     fn drop(&mut self) {
-        let mut streams = self.mux.streams();
+        let mut streams = self.mux.streams.lock();
         if self.is_receiver {
             streams.stop_reading(self.id);
         }
@@ -267,7 +263,7 @@ impl Sender {
         loop {
             let room = mux.has_queue_room.notified();
             {
-                let mut streams = mux.streams();
+                let mut streams = mux.streams.lock();
                 if streams.has_queue_room() || streams.close_reason().is_some() {
                     streams.send(*id, &head, body)?;
                     break;
@@ -282,21 +278,21 @@ impl Sender {
     /// Sends a head and a body. Waits until the part before is sent, so that a slow peer holds back only this stream.
     pub async fn write_part(&self, head: BytesMut, body: Bytes) -> Result<(), FrameIoError> {
         let HalfStream { mux, id, .. } = &self.0;
-        poll_fn(|cx| mux.streams().poll_part_sent(*id, cx)).await;
-        mux.streams().send_part(*id, [head.freeze(), body])?;
+        poll_fn(|cx| mux.streams.lock().poll_part_sent(*id, cx)).await;
+        mux.streams.lock().send_part(*id, [head.freeze(), body])?;
         mux.can_write.notify_one();
         Ok(())
     }
 
     /// Resets the stream.
     pub(crate) fn reset(&self) {
-        self.0.mux.streams().reset(self.0.id);
+        self.0.mux.streams.lock().reset(self.0.id);
         self.0.mux.can_write.notify_one();
     }
 
     /// Resolves when the peer no longer reads the stream.
     pub(crate) async fn stopped(&self) {
-        poll_fn(|cx| self.0.mux.streams().poll_stopped(self.0.id, cx)).await;
+        poll_fn(|cx| self.0.mux.streams.lock().poll_stopped(self.0.id, cx)).await;
     }
 }
 
@@ -306,14 +302,14 @@ pub struct Receiver(HalfStream);
 impl Receiver {
     /// Inspects the bytes of a small stream that has arrived whole, and leaves them unread. `None` for other streams.
     pub(crate) fn peek_whole<T>(&self, inspect: impl FnOnce(&[u8]) -> T) -> Option<T> {
-        self.0.mux.streams().whole(self.0.id).map(inspect)
+        self.0.mux.streams.lock().whole(self.0.id).map(inspect)
     }
 
     /// Returns the next bytes of the stream, or `None` at its end. Cancel-safe.
     pub async fn read(&self) -> Result<Option<Bytes>, FrameIoError> {
         let HalfStream { mux, id, .. } = &self.0;
         let read = |cx: &mut Context<'_>| {
-            let mut streams = mux.streams();
+            let mut streams = mux.streams.lock();
             let read = streams.poll_read(*id, cx);
             mux.wake_writer(streams);
             read

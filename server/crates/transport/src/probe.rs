@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use cleave_protocol::NodeName;
+use cleave_protocol::frame::PROBE_ALPN;
 use quinn::{Connection, ConnectionError, VarInt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -37,7 +38,7 @@ impl PeerTransport {
     }
 
     async fn probe_quic(&self, node: &NodeName, address: SocketAddr) -> Result<Duration, ConnectError> {
-        let mut config = quinn::ClientConfig::new(self.tls.load().probe_client(node));
+        let mut config = quinn::ClientConfig::new(self.tls.load().quic_client(node, PROBE_ALPN));
         config.transport_config(self.quic_config.transport(address.ip()));
         let connecting = self.endpoint.connect_with(config, address, SERVER_NAME)?;
         let answered = timeout(PROBE_TIMEOUT, async {

@@ -115,7 +115,7 @@ impl PeerTransport {
         self.unauthorized.fetch_add(1, Ordering::Relaxed);
         let node = &peer_connection.peer.node;
         let caller = denied.caller_label(ids);
-        let message = match (denied, self.exports().get(ids.1)) {
+        let message = match (denied, self.exports.load().get(ids.1)) {
             (DenialReason::FunctionNotAllowed(_), Some(entry)) => format!(
                 "{caller} may not call `{}` of `{}`: it does not import the function, or `interfaces` in its section of \
                  cleave.toml excludes it",

@@ -89,10 +89,12 @@ impl Tls {
         Arc::clone(&self.server)
     }
 
-    /// Returns the configuration for a QUIC connection to `node`. Other nodes are rejected.
-    pub(super) fn quic_client(&self, node: &NodeName) -> Arc<QuicClientConfig> {
-        let config = QuicClientConfig::try_from(self.client_config(node))
-            .expect("ring has the cipher suite of QUIC's first packets");
+    /// Returns the configuration for a QUIC connection to `node` with an ALPN protocol. Other nodes are rejected.
+    pub(super) fn quic_client(&self, node: &NodeName, protocol: &[u8]) -> Arc<QuicClientConfig> {
+        let mut config = self.client_config(node);
+        config.alpn_protocols = vec![protocol.to_vec()];
+        let config =
+            QuicClientConfig::try_from(config).expect("ring has the cipher suite of QUIC's first packets");
         Arc::new(config)
     }
 
@@ -108,27 +110,9 @@ impl Tls {
         Arc::new(config)
     }
 
-    /// Returns the configuration for a side connection to `node` over QUIC. Other nodes are rejected.
-    pub(super) fn side_quic_client(&self, node: &NodeName) -> Arc<QuicClientConfig> {
-        self.quic_client_with(node, MUX_ALPN)
-    }
-
-    /// Returns the configuration for a probe of `node`. Other nodes are rejected.
-    pub(super) fn probe_client(&self, node: &NodeName) -> Arc<QuicClientConfig> {
-        self.quic_client_with(node, PROBE_ALPN)
-    }
-
     /// Returns the configuration of the listener for machines that join.
     pub(super) fn join_server(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.join_server)
-    }
-
-    fn quic_client_with(&self, node: &NodeName, protocol: &[u8]) -> Arc<QuicClientConfig> {
-        let mut config = self.client_config(node);
-        config.alpn_protocols = vec![protocol.to_vec()];
-        let config =
-            QuicClientConfig::try_from(config).expect("ring has the cipher suite of QUIC's first packets");
-        Arc::new(config)
     }
 
     pub(super) fn client_config(&self, node: &NodeName) -> ClientConfig {

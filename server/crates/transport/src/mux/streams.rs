@@ -34,6 +34,7 @@ const QUEUED_BYTES_MAX: usize = 64 << 20;
 const COALESCED_BYTES_MAX: usize = 4 << 10;
 
 /// All streams of a connection.
+#[derive(Default)]
 pub(crate) struct Streams {
     /// True on the side that opens streams, false on the side that serves them.
     is_dialer: bool,
@@ -70,20 +71,9 @@ impl Streams {
         Self {
             is_dialer,
             streams_max,
-            streams: FxHashMap::default(),
-            opened_count: 0,
-            keys_by_id: FxHashMap::default(),
-            last_wire_id: 0,
-            last_batched_id: 0,
-            open_streams: 0,
-            unaccepted: VecDeque::new(),
-            ready: VecDeque::new(),
-            encoded_frames: BytesMut::new(),
-            queued_bytes: 0,
             send_credit: CONNECTION_WINDOW_BYTES,
             receive_window: CONNECTION_WINDOW_BYTES,
-            consumed_bytes: 0,
-            close_reason: None,
+            ..Self::default()
         }
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use cleave_protocol::frame::MUX_ALPN;
 use cleave_protocol::{CallError, ErrorCode, TransportChoice};
 use quinn::{Endpoint, EndpointConfig, VarInt};
 use rustls::pki_types::ServerName;
@@ -138,8 +139,8 @@ impl PeerTransport {
         let socket = EmulatedUdpSocket::new(socket, key.emulation, self.emulation_seed());
         let endpoint = EndpointConfig::default();
         let endpoint = Endpoint::new_with_abstract_socket(endpoint, None, socket, DriverRuntime::current())?;
-        let mut config =
-            quinn::ClientConfig::new(self.tls.load().side_quic_client(&peer_connection.peer.node));
+        let node = &peer_connection.peer.node;
+        let mut config = quinn::ClientConfig::new(self.tls.load().quic_client(node, MUX_ALPN));
         config.transport_config(Arc::new(quic_config::emulated_transport_config()));
         let connecting = endpoint.connect_with(config, peer_connection.address, SERVER_NAME)?;
         let connection = connecting.await?;

@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 use cleave_protocol::NetworkEmulation;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
+use tokio_util::either::Either;
 
 use super::super::emulation::stream::EmulatedStream;
 use super::unix_socket::UnixSocket;
@@ -37,27 +38,22 @@ pub(crate) struct SideSocket {
 }
 
 struct CountedStream {
-    stream: RawStream,
+    stream: Either<TcpStream, UnixSocket>,
     counter: Arc<ByteCounter>,
-}
-
-enum RawStream {
-    Tcp(TcpStream),
-    Unix(UnixSocket),
 }
 
 impl SideSocket {
     pub(crate) fn tcp(stream: TcpStream, counter: &Arc<ByteCounter>) -> Self {
         // Otherwise a small frame waits until the previous one is acknowledged.
         let _ = stream.set_nodelay(true);
-        Self::new(RawStream::Tcp(stream), counter)
+        Self::new(Either::Left(stream), counter)
     }
 
     pub(crate) fn unix(stream: UnixStream, counter: &Arc<ByteCounter>) -> io::Result<Self> {
-        Ok(Self::new(RawStream::Unix(UnixSocket::new(stream)?), counter))
+        Ok(Self::new(Either::Right(UnixSocket::new(stream)?), counter))
     }
 
-    fn new(stream: RawStream, counter: &Arc<ByteCounter>) -> Self {
+    fn new(stream: Either<TcpStream, UnixSocket>, counter: &Arc<ByteCounter>) -> Self {
         let counter = Arc::clone(counter);
         Self {
             counted: CountedStream { stream, counter },
@@ -107,10 +103,7 @@ impl AsyncRead for CountedStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let Self { stream, counter } = self.get_mut();
         let before = buf.filled().len();
-        let polled = match stream {
-            RawStream::Tcp(stream) => Pin::new(stream).poll_read(cx, buf),
-            RawStream::Unix(stream) => Pin::new(stream).poll_read(cx, buf),
-        };
+        let polled = Pin::new(stream).poll_read(cx, buf);
         let arrived = buf.filled().len() - before;
         counter.received.fetch_add(arrived as u64, Ordering::Relaxed);
         polled
@@ -120,10 +113,7 @@ impl AsyncRead for CountedStream {
 impl AsyncWrite for CountedStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let Self { stream, counter } = self.get_mut();
-        let polled = match stream {
-            RawStream::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
-            RawStream::Unix(stream) => Pin::new(stream).poll_write(cx, bytes),
-        };
+        let polled = Pin::new(stream).poll_write(cx, bytes);
         if let Poll::Ready(Ok(count)) = &polled {
             counter.sent.fetch_add(*count as u64, Ordering::Relaxed);
         }
@@ -131,16 +121,10 @@ impl AsyncWrite for CountedStream {
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.get_mut().stream {
-            RawStream::Tcp(stream) => Pin::new(stream).poll_flush(cx),
-            RawStream::Unix(stream) => Pin::new(stream).poll_flush(cx),
-        }
+        Pin::new(&mut self.get_mut().stream).poll_flush(cx)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.get_mut().stream {
-            RawStream::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
-            RawStream::Unix(stream) => Pin::new(stream).poll_shutdown(cx),
-        }
+        Pin::new(&mut self.get_mut().stream).poll_shutdown(cx)
     }
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// State of one stream.
+#[derive(Default)]
 pub(super) struct Stream {
     /// Id on the wire. 0 before its first frame.
     pub(super) id: u64,
@@ -59,23 +60,11 @@ impl Stream {
     pub(super) fn new(id: u64, window: usize, permit: Option<OwnedSemaphorePermit>) -> Self {
         Self {
             id,
-            incoming: VecDeque::new(),
-            tail: Vec::new(),
-            peer_end: None,
             receive_window: window,
-            consumed_bytes: 0,
-            read_waker: None,
-            outgoing: VecDeque::new(),
-            is_complete: false,
-            is_ready: false,
             send_credit: window,
-            stop_waker: None,
-            part_waker: None,
-            is_stopped: false,
-            is_unread: false,
             open_halves: 2,
-            is_finished: false,
             permit,
+            ..Self::default()
         }
     }
 
