@@ -47,16 +47,12 @@ pub struct Settings {
     /// Further authorities, as X.509 certificates in DER.
     pub roots: Vec<Vec<u8>>,
     /// The names of metadata, by the parameters that have their values.
-    #[serde(default)]
     pub parameters: BTreeMap<String, String>,
     /// True if home has metadata or a certificate for the service. Only nodes that call it get them.
-    #[serde(default)]
     pub has_credentials: bool,
     /// True if the node is temporary or a copy, and may not connect.
-    #[serde(default)]
     pub is_withheld: bool,
     /// What home remembers of the service.
-    #[serde(default)]
     pub history: History,
 }
 

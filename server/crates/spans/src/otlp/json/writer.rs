@@ -1,7 +1,5 @@
 //! Writes messages as JSON, in OTLP's or Tempo's format. Empty fields are omitted.
 
-use std::fmt::Display;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::ser::SerializeMap;
@@ -102,15 +100,6 @@ impl<M: SerializeMap> Object<M> {
     }
 }
 
-/// A value that serializes as its `Display` text.
-struct DisplayText<T>(T);
-
-impl<T: Display> Serialize for DisplayText<T> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(&self.0)
-    }
-}
-
 impl Fields for TracesData {
     fn write<M: SerializeMap>(&self, to: &mut Object<M>) -> Result<(), M::Error> {
         to.all("resourceSpans", &self.resource_spans)
@@ -162,8 +151,11 @@ impl Fields for Span {
         to.put("name", &self.name)?;
         let kind = SpanKind::try_from(self.kind).ok();
         to.enum_value("kind", self.kind, kind.map(|kind| kind.as_str_name()))?;
-        to.put("startTimeUnixNano", &DisplayText(self.start_time_unix_nano))?;
-        to.put("endTimeUnixNano", &DisplayText(self.end_time_unix_nano))?;
+        to.put(
+            "startTimeUnixNano",
+            &format_args!("{}", self.start_time_unix_nano),
+        )?;
+        to.put("endTimeUnixNano", &format_args!("{}", self.end_time_unix_nano))?;
         to.all("attributes", &self.attributes)?;
         to.count("droppedAttributesCount", self.dropped_attributes_count)?;
         to.list("events", &self.events)?;
@@ -177,7 +169,7 @@ impl Fields for Span {
 
 impl Fields for Event {
     fn write<M: SerializeMap>(&self, to: &mut Object<M>) -> Result<(), M::Error> {
-        to.put("timeUnixNano", &DisplayText(self.time_unix_nano))?;
+        to.put("timeUnixNano", &format_args!("{}", self.time_unix_nano))?;
         to.put("name", &self.name)?;
         to.list("attributes", &self.attributes)
     }
@@ -228,7 +220,7 @@ impl Fields for AnyValue {
             None | Some(Value::StringValueStrindex(_)) => {}
             Some(Value::StringValue(text)) => to.put("stringValue", text)?,
             Some(Value::BoolValue(value)) => to.put("boolValue", value)?,
-            Some(Value::IntValue(value)) => to.put("intValue", &DisplayText(value))?,
+            Some(Value::IntValue(value)) => to.put("intValue", &format_args!("{value}"))?,
             Some(Value::DoubleValue(value)) if value.is_finite() => to.put("doubleValue", value)?,
             Some(Value::DoubleValue(value)) if value.is_nan() => to.put("doubleValue", &"NaN")?,
             Some(Value::DoubleValue(value)) => {
