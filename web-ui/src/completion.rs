@@ -122,10 +122,7 @@ enum Context<'a> {
 
 /// Returns the suggestions at a position, which is a byte offset.
 pub fn complete(text: &str, caret: usize, names: &Names) -> Completion {
-    let caret = (0..=caret.min(text.len()))
-        .rev()
-        .find(|at| text.is_char_boundary(*at))
-        .unwrap_or(0);
+    let caret = text.floor_char_boundary(caret);
     let head = text.get(..caret).unwrap_or_default();
     let (before, from) = read(head);
     let part = head.get(from..).unwrap_or_default();

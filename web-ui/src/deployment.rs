@@ -136,10 +136,9 @@ pub fn outcome(handler: &Handler) -> String {
         0 => "compiled code was cached".to_owned(),
         ms => format!("compiled in {}", format::duration(ms * 1_000_000)),
     };
-    let nodes: Vec<&str> = handler.nodes.iter().map(|node| node.as_str()).collect();
     format!(
         "Version `{version}` of `{name}` is running on {} ({compiled}).",
-        format::list(&nodes)
+        format::list(&handler.nodes)
     )
 }
 

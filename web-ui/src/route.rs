@@ -218,40 +218,29 @@ impl Route {
 
 /// Returns the parameters of a trace query in a fixed order.
 pub fn trace_parameters(query: &TraceQuery) -> Vec<(&'static str, String)> {
-    let mut out = Vec::new();
-    if let Some(handler) = &query.handler {
-        out.push(("handler", handler.to_string()));
-    }
-    if let Some(edge) = &query.edge {
-        out.push(("edge", edge.clone()));
-    }
-    if let Some(status) = &query.status {
-        out.push(("status", status.clone()));
-    }
-    if let Some(placement) = &query.placement {
-        out.push(("placement", placement.clone()));
-    }
-    for (name, number) in [
-        ("min_ms", query.min_ms),
-        ("max_ms", query.max_ms),
-        ("min_us", query.min_us),
-        ("max_us", query.max_us),
-        ("from", query.from),
-        ("to", query.to),
-        ("limit", query.limit.map(u64::from)),
-    ] {
-        out.extend(number.map(|number| (name, number.to_string())));
-    }
-    if let Some(q) = &query.q {
-        out.push(("q", q.clone()));
-    }
-    if let Some(sort) = query.sort.filter(|sort| *sort != TraceSort::Newest) {
-        out.push(("sort", sort.as_str().to_owned()));
-    }
-    if let Some(before) = &query.before {
-        out.push(("before", before.clone()));
-    }
-    out
+    let sort = query.sort.filter(|sort| *sort != TraceSort::Newest);
+    let parameters = [
+        given("handler", query.handler.as_ref()),
+        given("edge", query.edge.as_ref()),
+        given("status", query.status.as_ref()),
+        given("placement", query.placement.as_ref()),
+        given("min_ms", query.min_ms),
+        given("max_ms", query.max_ms),
+        given("min_us", query.min_us),
+        given("max_us", query.max_us),
+        given("from", query.from),
+        given("to", query.to),
+        given("limit", query.limit),
+        given("q", query.q.as_ref()),
+        given("sort", sort.map(|sort| sort.as_str())),
+        given("before", query.before.as_ref()),
+    ];
+    parameters.into_iter().flatten().collect()
+}
+
+/// Returns a parameter of an address, if it has a value.
+fn given(name: &'static str, value: Option<impl ToString>) -> Option<(&'static str, String)> {
+    Some((name, value?.to_string()))
 }
 
 fn parse_map_url(query: &str) -> MapUrl {
@@ -314,24 +303,15 @@ fn edges_parameters(address: &EdgesUrl) -> Vec<(&'static str, String)> {
 
 /// Returns the parameters of a log query in a fixed order.
 pub fn log_parameters(query: &LogQuery) -> Vec<(&'static str, String)> {
-    let mut out = Vec::new();
-    out.extend(
-        query
-            .handler
-            .iter()
-            .map(|handler| ("handler", handler.to_string())),
-    );
-    out.extend(query.trace.iter().map(|trace| ("trace", trace.to_string())));
-    out.extend(
-        query
-            .level
-            .iter()
-            .map(|level| ("level", level.as_str().to_owned())),
-    );
-    out.extend(query.q.iter().map(|text| ("q", text.clone())));
-    out.extend(query.from.iter().map(|ms| ("from", ms.to_string())));
-    out.extend(query.to.iter().map(|ms| ("to", ms.to_string())));
-    out
+    let parameters = [
+        given("handler", query.handler.as_ref()),
+        given("trace", query.trace),
+        given("level", query.level.map(|level| level.as_str())),
+        given("q", query.q.as_ref()),
+        given("from", query.from),
+        given("to", query.to),
+    ];
+    parameters.into_iter().flatten().collect()
 }
 
 fn parse_log_query(query: &str) -> LogQuery {

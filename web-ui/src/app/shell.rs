@@ -9,6 +9,7 @@ use super::live::{Live, live};
 use super::navigation::{Navigation, is_remote};
 use super::optional::OptionalSignal;
 use super::theme;
+use crate::filters::TimeContext;
 use crate::format;
 
 /// Returns the navigation: a sidebar, or a strip at the top of small screens.
@@ -115,9 +116,18 @@ pub fn banner() -> impl IntoView {
     }
 }
 
+/// Returns the current time and the time zone of the browser.
+pub fn time_context() -> TimeContext {
+    let now = js_sys::Date::new_0();
+    TimeContext {
+        now_ms: now.get_time() as u64,
+        offset_min: -(now.get_timezone_offset() as i64),
+    }
+}
+
 /// Returns the name of the browser's time zone, in which all times are shown.
 pub fn time_zone() -> String {
-    format::time_zone(-(js_sys::Date::new_0().get_timezone_offset() as i64))
+    format::time_zone(time_context().offset_min)
 }
 
 /// Formats a moment as local time of day.
@@ -128,12 +138,8 @@ pub fn time_of_day(unix_ms: u64) -> String {
 
 /// Formats a moment as local time of day, with the date if it is not today.
 pub fn moment(unix_ms: u64) -> String {
-    let now = js_sys::Date::new_0();
-    format::moment(
-        unix_ms,
-        now.get_time() as u64,
-        -(now.get_timezone_offset() as i64),
-    )
+    let here = time_context();
+    format::moment(unix_ms, here.now_ms, here.offset_min)
 }
 
 pub fn set_title(text: &str) {

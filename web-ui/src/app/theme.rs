@@ -46,11 +46,15 @@ impl Theme {
             // The name is constant and valid, so this cannot fail.
             let _ = root.set_attribute("data-theme", self.name());
         }
-        // Canvases read their colours from the stylesheet and have to be redrawn.
-        if let Ok(event) = web_sys::Event::new("themechange") {
-            let _ = window().dispatch_event(&event);
-        }
+        notify_canvases();
         browser_storage::store(KEY, self.name());
+    }
+}
+
+/// Canvases read their colours from the stylesheet and have to be redrawn.
+fn notify_canvases() {
+    if let Ok(event) = web_sys::Event::new("themechange") {
+        let _ = window().dispatch_event(&event);
     }
 }
 
@@ -59,11 +63,7 @@ fn follow_system() {
     let Ok(Some(query)) = window().match_media("(prefers-color-scheme: dark)") else {
         return;
     };
-    let callback = Closure::<dyn FnMut()>::new(|| {
-        if let Ok(event) = web_sys::Event::new("themechange") {
-            let _ = window().dispatch_event(&event);
-        }
-    });
+    let callback = Closure::<dyn FnMut()>::new(notify_canvases);
     // Fails only if the browser does not support events. The listener lives as long as the page.
     let _ = query.add_event_listener_with_callback("change", callback.as_ref().unchecked_ref());
     callback.forget();
@@ -88,11 +88,7 @@ pub fn theme_button() -> impl IntoView {
             on:click=move |_| theme.update(|theme| *theme = theme.next())
         >
             <span class="theme-glyph" aria-hidden="true"></span>
-            <span class="rail-word">{move || match theme.get() {
-                Theme::System => "Theme: system",
-                Theme::Light => "Theme: light",
-                Theme::Dark => "Theme: dark",
-            }}</span>
+            <span class="rail-word">{move || format!("Theme: {}", theme.get().name())}</span>
         </button>
     }
 }

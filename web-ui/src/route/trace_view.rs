@@ -3,7 +3,7 @@
 use cleave_protocol::SpanId;
 use cleave_protocol::api::rows::{RowKey, TOGGLED_MAX};
 
-use super::parameter;
+use super::{given, parameter};
 
 /// View of a trace.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -91,9 +91,7 @@ impl TraceView {
     /// Returns the address parameters.
     pub fn parameters(&self) -> Vec<(&'static str, String)> {
         let mut out = Vec::new();
-        if let Some(span) = self.span {
-            out.push(("span", span.to_string()));
-        }
+        out.extend(given("span", self.span));
         if self.mode != ViewMode::default() {
             out.push(("view", self.mode.as_str().to_owned()));
         }
@@ -114,13 +112,9 @@ impl TraceView {
             let keys: Vec<String> = self.toggled.iter().map(ToString::to_string).collect();
             out.push(("collapsed", keys.join(",")));
         }
-        if let Some(level) = self.level {
-            out.push(("level", level.to_string()));
-        }
-        if let Some(focus) = self.focus {
-            out.push(("focus", focus.to_string()));
-        }
-        out.extend(self.matching.clone().map(|query| ("matching", query)));
+        out.extend(given("level", self.level));
+        out.extend(given("focus", self.focus));
+        out.extend(given("matching", self.matching.as_ref()));
         out
     }
 

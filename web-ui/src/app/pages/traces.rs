@@ -29,10 +29,10 @@ use crate::app::files::files;
 use crate::app::live::{FetchState, Live, live};
 use crate::app::navigation::{Navigation, navigation};
 use crate::app::optional::OptionalSignal;
-use crate::app::shell;
+use crate::app::shell::{self, time_context};
 use crate::app::version::Version;
 use crate::backlog::Backlog;
-use crate::filters::{Match, TimeContext, matches};
+use crate::filters::{Match, matches};
 use crate::format;
 use crate::route::Route;
 
@@ -205,15 +205,6 @@ fn sampling_text(live: Live) -> Option<String> {
             format::size(status.spans.stored_bytes)
         )
     })
-}
-
-/// Returns the current time and the time zone of the browser.
-pub fn time_context() -> TimeContext {
-    let now = js_sys::Date::new_0();
-    TimeContext {
-        now_ms: now.get_time() as u64,
-        offset_min: -(now.get_timezone_offset() as i64),
-    }
 }
 
 impl TracesState {

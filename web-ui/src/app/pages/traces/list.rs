@@ -7,7 +7,6 @@ use cleave_protocol::TraceId;
 use leptos::ev;
 use leptos::html;
 use leptos::prelude::*;
-use wasm_bindgen::JsCast;
 
 use super::TracesState;
 use super::row::{COLUMNS, cells};
@@ -205,12 +204,7 @@ impl VirtualList {
         let choose = move |event: ev::Event| {
             traces.toggle_selected(&trace);
             // Restores the checkbox if the click did not change the selection.
-            if let Some(field) = event
-                .target()
-                .and_then(|field| field.dyn_into::<web_sys::HtmlInputElement>().ok())
-            {
-                field.set_checked(is_chosen());
-            }
+            event_target::<web_sys::HtmlInputElement>(&event).set_checked(is_chosen());
         };
         view! {
             <tr class:failing=failing class:chosen-row=is_chosen data-trace=id.to_string() aria-rowindex=index>

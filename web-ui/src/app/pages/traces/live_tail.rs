@@ -65,6 +65,7 @@ pub fn follow(traces: TracesState) {
 
 /// Ends a pause at the user's request, so the list is updated even while it is held.
 fn resume(traces: TracesState) {
+    window().scroll_to_with_x_and_y(0.0, 0.0);
     traces.paused.set(traces.query.with_untracked(Pause::initial));
     // Without new traces, the list is up to date.
     if traces.new_count.get_untracked() > 0 || traces.list.with_untracked(|list| list.ready().is_none()) {
@@ -76,10 +77,7 @@ fn resume(traces: TracesState) {
 pub fn button(traces: TracesState) -> AnyView {
     let press = move |_| match traces.paused.get_untracked() {
         None => traces.paused.set(Some(Pause::Manual)),
-        Some(_) => {
-            window().scroll_to_with_x_and_y(0.0, 0.0);
-            resume(traces);
-        }
+        Some(_) => resume(traces),
     };
     view! {
         <button
@@ -121,10 +119,7 @@ pub fn paused_notice(traces: TracesState) -> AnyView {
         };
         Some(format!("{why}: {new}"))
     };
-    let show = move |_| {
-        window().scroll_to_with_x_and_y(0.0, 0.0);
-        resume(traces);
-    };
+    let show = move |_| resume(traces);
     view! {
         <div class="tail-note" class:sorted=move || traces.paused.get() == Some(Pause::Sorted) data-note="paused" hidden=move || traces.paused.get().is_none()>
             <i class="live-dot paused" aria-hidden="true"></i>

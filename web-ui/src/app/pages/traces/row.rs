@@ -107,7 +107,7 @@ pub fn cells(trace: &TraceSummary, longest: Memo<u64>) -> AnyView {
         <td class="num wide">{trace.spans}</td>
         <td class="num wide nodes">{trace.nodes}</td>
         <td class="wide"><span class=format!("placement placement-{}", trace.placement)>{trace.placement.clone()}</span></td>
-        <td class="wide"><span class="dots" role="img" aria-label=names(trace)>{handlers}</span></td>
+        <td class="wide"><span class="dots" role="img" aria-label=format::list(&trace.handlers)>{handlers}</span></td>
     }
     .into_any()
 }
@@ -131,9 +131,4 @@ fn missing_badge(count: u32) -> AnyView {
     let text = format!("≥ {} missing", format::plural(count.into(), "span", "spans"));
     let title = "Referenced by other spans but not stored: still arriving, not kept, or lost with their node";
     view! { <span class="missing" data-missing=count.to_string() title=title>{text}</span> }.into_any()
-}
-
-fn names(trace: &TraceSummary) -> String {
-    let names: Vec<&str> = trace.handlers.iter().map(|name| name.as_str()).collect();
-    format::list(&names)
 }

@@ -9,7 +9,6 @@ use super::super::MapState;
 use super::super::links::MapLink;
 use super::super::{faults, side_panel};
 use crate::activity::Subject;
-use crate::app::live::FetchState;
 use crate::app::optional::OptionalSignal;
 use crate::format;
 
@@ -163,10 +162,7 @@ impl EdgeLayer {
     /// Returns true if the two handlers are on different nodes. It compares the placement, not the last transport, so a
     /// move is visible at once.
     fn is_between_nodes(self, (from, to): &LinkKey) -> bool {
-        self.view.layout.with(|layout| {
-            let FetchState::Ready(layout) = layout else {
-                return false;
-            };
+        self.view.layout.is_some_and(|layout| {
             let node = |name: &HandlerName| {
                 let found = layout.handlers.iter().find(|handler| handler.name == *name);
                 found.map(|handler| &handler.node)

@@ -2,7 +2,6 @@
 
 use leptos::ev;
 use leptos::prelude::*;
-use wasm_bindgen::JsCast;
 use web_sys::Element;
 
 use super::super::{TracesState, time_context};
@@ -71,12 +70,7 @@ pub fn table(traces: TracesState) -> AnyView {
         });
         Some(table::table("heat-rows", &COLUMNS, rows.collect_view()))
     };
-    let toggled = move |event: ev::Event| {
-        let details = event
-            .target()
-            .and_then(|target| target.dyn_into::<Element>().ok());
-        is_open.set(details.is_some_and(|details| details.has_attribute("open")));
-    };
+    let toggled = move |event: ev::Event| is_open.set(event_target::<Element>(&event).has_attribute("open"));
     view! {
         <details class="heat-table" on:toggle=toggled>
             <summary class="small soft">"Show as table"</summary>
