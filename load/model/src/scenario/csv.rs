@@ -1,4 +1,5 @@
 //! Reads a table from CSV as spreadsheets save it: with commas, semicolons or tabs, quoted fields and empty rows.
+//! Comments before the names of the columns, and a Markdown fence around the table, are skipped.
 //!
 //! A row that does not fit the first one is an error, because a guess would send wrong values. Errors quote no values.
 //! The crate `csv` is not used, because it accepts any quoting: an unclosed quote would swallow the following rows.
@@ -13,6 +14,7 @@ use super::Value;
 /// Largest number of columns. Each is a variable, for which every user has a value.
 const COLUMNS_MAX: usize = 256;
 const SEPARATORS: [char; 3] = [',', ';', '\t'];
+const FENCE: &str = "```";
 static DECIMAL_COMMA: LazyLock<Regex> =
     LazyLock::new(|| regex(r"^-?([0-9]+|[1-9][0-9]{0,2}(\.[0-9]{3})+)(,[0-9]+)?$"));
 /// A number whose comma can also separate thousands.
@@ -27,6 +29,8 @@ fn regex(pattern: &str) -> Regex {
 pub(super) struct Table {
     /// Name and values of each column.
     pub(super) columns: Vec<(String, Vec<String>)>,
+    /// Line with the names of the columns.
+    pub(super) first_line: usize,
     /// Line at which each row begins.
     pub(super) lines: Vec<usize>,
     pub(super) separator: char,
@@ -51,6 +55,7 @@ pub(super) fn parse(text: &str) -> Result<Table, Problem> {
             .iter()
             .map(|name| (name.trim().to_owned(), Vec::new()))
             .collect(),
+        first_line,
         lines: Vec::new(),
         separator: rows.separator,
     };
@@ -120,6 +125,54 @@ pub(super) fn with_decimal_points(values: &[Value], separator: char) -> Arc<[Val
     texts.map(convert).map(Value::text).collect()
 }
 
+/// Returns the table without the comments and the Markdown fence around it, and the number of its first line.
+fn without_preamble(mut text: &str) -> (&str, usize) {
+    let mut number = 1;
+    while let Some((line, rest)) = text.split_once('\n') {
+        if line.starts_with(FENCE) {
+            text = rest.trim_end().strip_suffix(FENCE).unwrap_or(rest);
+        } else if line.trim().is_empty() || is_comment(line, first_row(rest)) {
+            text = rest;
+        } else {
+            break;
+        }
+        number += 1;
+    }
+    (text, number)
+}
+
+/// Returns true if a line begins with `#`, unless it names the columns of the next row, as `#,name,city` does.
+fn is_comment(line: &str, next: &str) -> bool {
+    if !line.starts_with('#') {
+        return false;
+    }
+
+    let separator = separator_of(next);
+    let names = line
+        .split(separator)
+        .filter(|name| !name.trim().is_empty())
+        .count();
+    let is_header = names > 1 && line.split(separator).count() >= count_fields(next, separator);
+    // A value such as `#1` or `#fff` can begin a row.
+    !is_header || next.starts_with("# ")
+}
+
+fn first_row(text: &str) -> &str {
+    let mut lines = text.lines();
+    lines.find(|line| !line.trim().is_empty()).unwrap_or_default()
+}
+
+fn count_fields(row: &str, separator: char) -> usize {
+    let unquoted: String = row.split('"').step_by(2).collect();
+    unquoted.split(separator).count()
+}
+
+/// Returns the most frequent separator. With one column it is the tab, so that a comma is part of a value.
+fn separator_of(row: &str) -> char {
+    let fields = |separator: &char| count_fields(row, *separator);
+    SEPARATORS.into_iter().max_by_key(fields).unwrap_or('\t')
+}
+
 /// The rows of a text.
 struct Rows<'t> {
     rest: &'t str,
@@ -129,28 +182,22 @@ struct Rows<'t> {
 
 impl<'t> Rows<'t> {
     fn new(text: &'t str) -> Self {
+        let (text, line) = without_preamble(text);
+
         // Excel reads and writes a first line such as `sep=;`.
         let (first, rest) = text.split_once('\n').unwrap_or((text, ""));
         let declared = first.trim_end_matches('\r').strip_prefix("sep=");
         if let Some(separator) = declared.and_then(|separator| separator.parse().ok()) {
             return Self {
                 rest,
-                line: 2,
+                line: line + 1,
                 separator,
             };
         }
-        let names = text
-            .lines()
-            .find(|line| !line.trim().is_empty())
-            .unwrap_or_default();
-        let unquoted: String = names.split('"').step_by(2).collect();
-        let count = |separator: &char| unquoted.matches(*separator).count();
-        // With one column, a comma is part of a value.
-        let separator = SEPARATORS.into_iter().max_by_key(count).unwrap_or('\t');
         Self {
             rest: text,
-            line: 1,
-            separator,
+            line,
+            separator: separator_of(first),
         }
     }
 
@@ -217,6 +264,9 @@ mod tests {
             "\n\nuser\tnote\t\nann\t\"a, \"\"b\"\"; c\"\t\n\nbo\t",
             "sep=|\r\nuser|note\r\nann|a, \"b\"; c\r\nbo|\r\n",
             "\"user\", \"note\"\n\"ann\", \"a, \"\"b\"\"; c\"\n\"bo\", \"\"\n",
+            "# Exported on 4 March; by \"ann\n#\n\n# Two, or, three\n# rows\nuser,note\nann,\"a, \"\"b\"\"; c\"\nbo,\n",
+            "# Exported;\r\nuser;note\r\nann;\"a, \"\"b\"\"; c\"\r\nbo;\r\n",
+            "```csv\nuser,note\nann,\"a, \"\"b\"\"; c\"\nbo,\n```\n",
             ",user, note\n, ann, \"a, \"\"b\"\"; c\"\n, bo, \n",
         ] {
             let column =
@@ -225,6 +275,21 @@ mod tests {
             assert_eq!(parse(text).unwrap().columns, expected, "{text:?}");
         }
         assert_eq!(parse("price\n1,5\n").unwrap().columns[0].1, ["1,5"]);
+    }
+
+    #[test]
+    fn names_and_values_may_begin_with_the_sign_of_a_comment() {
+        for (text, name, values) in [
+            ("#,user\n1,ann\n2,bo\n", "#", ["1", "2"]),
+            ("# Orders\n#id;user\n#1;ann\n#2;bo\n", "#id", ["#1", "#2"]),
+            ("# Colours\ncolour\n#fff\n# 000\n", "colour", ["#fff", "# 000"]),
+        ] {
+            let column = &parse(text).unwrap().columns[0];
+            assert_eq!(
+                (column.0.as_str(), &column.1[..]),
+                (name, &values.map(str::to_owned)[..])
+            );
+        }
     }
 
     #[test]
@@ -254,6 +319,7 @@ mod tests {
         for (text, line, reason) in [
             ("", 1, "no values"),
             ("a,b\n", 1, "no values"),
+            ("# Accounts\n\na,b\n1\n", 4, "columns of line 3"),
             ("a,a\n1,2\n", 1, "same name"),
             ("a,b\n\"1\n1\",2\n3\n", 4, "1 of the 2 columns"),
             ("a,b\n1,2,3\n", 2, "column 3 has no name"),

@@ -106,7 +106,7 @@ const MISTAKES: &[(&str, &str, usize, &str)] = &[
         "a = { csv = 'a.csv' }",
         "body = '{a.usr}'",
         7,
-        "did you mean `a.user`?",
+        "not a column of `a.csv`, whose names are read from its line 1; did you mean `a.user`?",
     ),
     (
         "a = 'env:A'",

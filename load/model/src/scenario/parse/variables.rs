@@ -30,8 +30,8 @@ pub(super) struct Definitions {
     invalid: BTreeSet<String>,
     /// Variables that any step captures.
     captured: BTreeSet<usize>,
-    /// Name of the CSV file of a definition, the lines of its rows, and its separator.
-    files: BTreeMap<usize, (String, Vec<usize>, char)>,
+    /// The CSV file of each definition that has one.
+    files: BTreeMap<usize, CsvFile>,
     /// Columns by the name of their table, and their own in lower case. `None` if several have that name.
     columns: BTreeMap<(String, String), Option<usize>>,
     /// For each column that is used as a number, the variable with its numbers.
@@ -40,6 +40,19 @@ pub(super) struct Definitions {
     checked: Vec<(usize, Place)>,
     /// Variable, path and attribute of each `discover`.
     pages: Vec<(usize, String, String)>,
+}
+
+/// What is kept of a CSV file besides its values.
+#[derive(Debug)]
+struct CsvFile {
+    /// Name of its variable.
+    variable: String,
+    path: String,
+    /// Line with the names of the columns.
+    first_line: usize,
+    /// Line at which each row begins.
+    lines: Vec<usize>,
+    separator: char,
 }
 
 impl Definitions {
@@ -86,10 +99,10 @@ impl Definitions {
         }
         let mut numbers = self.variables[variable].clone();
         let file = numbers.row.and_then(|_| self.files.get(&numbers.definition));
-        let (Source::Values(values), Some((_, _, separator))) = (&mut numbers.source, file) else {
+        let (Source::Values(values), Some(file)) = (&mut numbers.source, file) else {
             return variable;
         };
-        *values = csv::with_decimal_points(values, *separator);
+        *values = csv::with_decimal_points(values, file.separator);
         let numbers = self.push(numbers);
         self.numbers.insert(variable, numbers);
         numbers
@@ -111,10 +124,20 @@ impl Definitions {
             .map(String::as_str)
             .filter(|known| *known != name)
             .collect();
-        format!(
-            "`{{{name}}}` is not a variable; {}",
-            suggestion_text(name, &known)
-        )
+        let suggestion = suggestion_text(name, &known);
+
+        // The mistake can be in the file as well as in the scenario.
+        let table = name.split_once('.').map(|(table, _)| table);
+        match self
+            .files
+            .values()
+            .find(|file| Some(file.variable.as_str()) == table)
+        {
+            Some(CsvFile { path, first_line, .. }) => format!(
+                "`{{{name}}}` is not a column of `{path}`, whose names are read from its line {first_line}; {suggestion}"
+            ),
+            None => format!("`{{{name}}}` is not a variable; {suggestion}"),
+        }
     }
 }
 
@@ -244,9 +267,14 @@ impl Reader<'_> {
                 .entry((name.to_owned(), column.to_lowercase()));
             folded.and_modify(|known| *known = None).or_insert(Some(variable));
         }
-        self.definitions
-            .files
-            .insert(definition, (file, table.lines, table.separator));
+        let file = CsvFile {
+            variable: name.to_owned(),
+            path: file,
+            first_line: table.first_line,
+            lines: table.lines,
+            separator: table.separator,
+        };
+        self.definitions.files.insert(definition, file);
         Some(())
     }
 
@@ -401,7 +429,13 @@ impl Reader<'_> {
             .get(definition)
             .filter(|_| name.contains('.'));
         let line = file
-            .and_then(|(file, lines, _)| Some(format!("`{file}`, line {}: ", lines.get::<usize>(index)?)))
+            .and_then(|file| {
+                Some(format!(
+                    "`{}`, line {}: ",
+                    file.path,
+                    file.lines.get::<usize>(index)?
+                ))
+            })
             .unwrap_or_default();
         at.report(format!("{line}a value of `{name}` {reason}; correct it"));
     }
