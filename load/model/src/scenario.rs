@@ -10,6 +10,7 @@ mod csv;
 pub mod grpc;
 pub(crate) mod json_text;
 mod parse;
+pub mod printable;
 mod template;
 pub mod users;
 

@@ -221,7 +221,11 @@ fn offer_calls(proposals: &[Proposal], command: &str, failed: Option<&RequestLin
         text += "\nName a function with its arguments. It is called many times, and may change data:";
     }
     for (_, line) in calls {
-        text += &format!("\n  {command}{}", line.option());
+        // The escapes for a terminal would make the arguments invalid.
+        text += &format!(
+            "\n  {command}{}",
+            cleave_common::text::escape_json(&line.option())
+        );
     }
     text
 }

@@ -8,7 +8,8 @@ use clap::Args;
 use cleave_common::{file_head, text};
 use cleave_load::node::api::Api;
 use cleave_load_model::scenario::convert::{Converted, convert};
-use cleave_protocol::api::load_requests::{Proposal, ProposalSource, scenario_for};
+use cleave_load_model::scenario::printable;
+use cleave_protocol::api::load_requests::{Proposal, ProposalSource};
 use cleave_protocol::file_kind::FileKind;
 use cleave_protocol::format::shell_word;
 
@@ -76,7 +77,7 @@ impl ScenarioArgs {
             .iter()
             .map(|proposal| proposal.request.parse())
             .collect();
-        self.write(&scenario_for(&lines?))?;
+        self.write(&printable::of_requests(&lines?))?;
         eprint_line("delete the operations that must not be repeated; then pass the file with --scenario");
         Ok(())
     }

@@ -9,6 +9,7 @@ use super::links::{self, Definition, Links, Origin, is_distinctive, is_form_toke
 use super::step::{self, StepText, Usage};
 use super::{Converted, Recorded, listed, mentions};
 use crate::scenario::parse::ENTRIES_MAX;
+use crate::scenario::printable::quoted;
 use crate::secrets::redact;
 
 /// Shortest secret value that is recognised under other names. Shorter ones occur there by chance.
@@ -410,18 +411,4 @@ fn inline(value: &Value) -> String {
         }
         other => other.to_string(),
     }
-}
-
-/// Returns a TOML string with only visible characters, so that it can be read, and printed in a terminal unchanged.
-fn quoted(text: &str) -> String {
-    let is_invisible = |char: char| char.is_control() || char.escape_debug().len() > 2;
-    if text.contains(['"', '\\']) && !text.contains(|char| char == '\'' || is_invisible(char)) {
-        return format!("'{text}'");
-    }
-    let escaped = |char: char| match char {
-        '"' | '\\' | '\n' | '\r' | '\t' => char.escape_default().to_string(),
-        _ if is_invisible(char) => format!("\\U{:08X}", u32::from(char)),
-        _ => char.to_string(),
-    };
-    format!("\"{}\"", text.chars().map(escaped).collect::<String>())
 }
