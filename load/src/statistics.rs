@@ -1,9 +1,10 @@
 //! Turns recorded latencies into totals and rounds. Nothing here does I/O.
 //!
-//! Not here: intervals and verdicts, which `cleave_common::statistics` calculates.
+//! Not here: intervals and verdicts, which `cleave_common::statistics` calculates, except for the `exact` tests of diffs.
 
 pub mod bottleneck;
 pub(crate) mod distribution;
+pub(crate) mod exact;
 pub mod knee;
 pub mod rounds;
 pub mod statements;

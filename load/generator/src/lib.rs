@@ -5,6 +5,7 @@
 
 pub mod capacity;
 pub mod client;
+pub mod duration_sample;
 pub mod journal;
 pub mod meter;
 pub mod open_loop;

@@ -14,6 +14,7 @@ use cleave_protocol::TraceId;
 use hdrhistogram::Histogram;
 
 use crate::client::Failure;
+use crate::duration_sample::DurationSample;
 use crate::timeline::Timeline;
 
 /// Longest recorded duration: one hour. Longer ones are recorded as this.
@@ -119,6 +120,8 @@ pub struct OperationRecord {
     pub response: Times,
     /// Times of whole operations in ns, from the intended start to the end of the last response, without pauses.
     pub duration: Times,
+    /// Some of these times, in their order.
+    pub sample: DurationSample,
 }
 
 /// Requests that ended within the recorded time, whenever they were due.
@@ -262,10 +265,10 @@ impl Recorder {
         if let (Some(first), Some(last)) = (samples.first(), samples.last())
             && is_timed(&last.outcome)
         {
-            let duration = without_pauses(samples);
-            self.operations[first.operation]
-                .duration
-                .saturating_record(nanos(duration));
+            let duration = nanos(without_pauses(samples));
+            let operation = &mut self.operations[first.operation];
+            operation.duration.saturating_record(duration);
+            operation.sample.record(first.intended, duration);
         }
     }
 
@@ -340,6 +343,7 @@ impl Recorder {
             mine.errors += theirs.errors;
             mine.response.merge(&theirs.response);
             mine.duration.merge(&theirs.duration);
+            mine.sample.merge(&theirs.sample);
         }
     }
 
@@ -444,6 +448,10 @@ mod tests {
         assert_eq!((operation.requests, operation.duration.len()), (4, 1));
         close(&operation.duration, 1.0, 25);
         close(&operation.response, 1.0, 15);
+
+        let mut total = Recorder::new(1);
+        total.merge(&recorder);
+        assert_eq!(total.operations[0].sample.part_medians(2), [25_000_000]);
     }
 
     #[test]

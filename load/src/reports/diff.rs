@@ -2,6 +2,7 @@
 
 mod description;
 mod split_cost;
+mod summary;
 
 use cleave_common::statistics::Verdict;
 use cleave_protocol::api::Build;
@@ -31,7 +32,7 @@ pub struct RunDiff {
     pub other_load: Option<String>,
     /// Compared metrics of each placement.
     pub placements: Vec<PlacementDiff>,
-    /// Edges with another number of calls per operation.
+    /// Edges with another number of calls per operation: those between handlers first, the largest change first.
     pub calls: Vec<CallsDiff>,
     /// Number of operations whose calls were compared.
     pub compared_operations: usize,
@@ -53,8 +54,34 @@ pub struct RunDiff {
 #[serde(default)]
 pub struct PlacementDiff {
     pub name: String,
-    /// Compared metrics.
+    /// Compared metrics of all requests.
     pub metrics: Vec<MetricDiff>,
+    /// Operations that both runs have, the largest change first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub operations: Vec<OperationDiff>,
+}
+
+/// Comparison of one operation.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OperationDiff {
+    pub name: String,
+    /// Its median duration, and its failures if it has any. The intervals of the medians hold for all operations together.
+    pub metrics: Vec<MetricDiff>,
+    /// The edge that has at least half of a clear change of its duration. Absent without traces.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub edge: Option<EdgeTimeDiff>,
+}
+
+/// The time that an operation waits for the calls of an edge, without the callee's calls to other handlers.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EdgeTimeDiff {
+    pub caller: String,
+    pub callee: String,
+    /// The time in the newest run of the baseline.
+    pub baseline_ns: f64,
+    pub run_ns: f64,
 }
 
 /// Comparison of one metric.
@@ -136,9 +163,50 @@ pub struct CallsDiff {
 impl RunDiff {
     /// Returns true if the run is worse than the baseline in any respect.
     pub fn has_regression(&self) -> bool {
-        let mut metrics = self.placements.iter().flat_map(|placement| &placement.metrics);
-        metrics.any(|metric| metric.change == Change::Regression)
-            || self.calls.iter().any(CallsDiff::is_regression)
+        self.worse_metrics().next().is_some() || self.calls.iter().any(CallsDiff::is_regression)
+    }
+
+    fn worse_metrics(&self) -> impl Iterator<Item = &MetricDiff> {
+        let all = self.placements.iter().flat_map(|placement| {
+            let of_operations = placement.operation_metrics().map(|(_, diff)| diff);
+            placement.metrics.iter().chain(of_operations)
+        });
+        all.filter(|diff| diff.change == Change::Regression)
+    }
+}
+
+impl PlacementDiff {
+    /// Returns the metrics of the operations, except those that only repeat the metrics of all requests.
+    pub fn operation_metrics(&self) -> impl Iterator<Item = (&OperationDiff, &MetricDiff)> {
+        let all = self
+            .operations
+            .iter()
+            .flat_map(|operation| operation.metrics.iter().map(move |diff| (operation, diff)));
+        all.filter(|(_, diff)| !self.is_of_only_operation(diff))
+    }
+
+    /// Returns true if all requests are one operation, which has this metric in common with them.
+    fn is_of_only_operation(&self, diff: &MetricDiff) -> bool {
+        matches!(self.operations.as_slice(), [only] if only.metrics.contains(diff))
+            && self.metrics.contains(diff)
+    }
+}
+
+impl MetricDiff {
+    /// Returns a key that is largest for the change that a reader should see first: regressions, then improvements, then
+    /// the rest. Among these, clear changes of the failures come first, and then times by their factor.
+    pub(crate) fn importance(&self) -> (bool, bool, bool, u64) {
+        let is_clear = self.change != Change::None;
+        let size = match self.metric {
+            Metric::Errors => (self.run - self.baseline).abs(),
+            _ => (self.run / self.baseline).ln().abs(),
+        };
+        (
+            self.change == Change::Regression,
+            is_clear,
+            is_clear && self.metric == Metric::Errors,
+            (size * 1e6) as u64,
+        )
     }
 }
 

@@ -30,13 +30,11 @@ use std::collections::BTreeMap;
 
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::progress::measured_duration;
-use cleave_load_generator::recorder::OperationRecord;
 use cleave_load_model::schedule::Arrivals;
 use cleave_protocol::TraceId;
 use cleave_protocol::api::Build;
 use cleave_protocol::api::experiments::OutsideChange;
 use cleave_report::format;
-use cleave_report::waterfall::Waterfall;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
@@ -57,11 +55,12 @@ use crate::statistics::distribution::Distribution;
 use crate::statistics::knee::KneeReport;
 use crate::statistics::timeline::{self, TimeSlice};
 use crate::statistics::totals::{BlockTotals, Parts, PlacementTotals};
-use crate::statistics::traced_calls::{AwaitedCalls, TracedCalls};
+use crate::statistics::traced_calls::TracedCalls;
 
 pub use comparison::{ComparedMetric, ComparedOperation, Comparison};
 pub use cores::Cores;
 pub use modules::ModuleVersion;
+pub use operations::OperationStats;
 pub use queries::{EdgeQueries, Queries};
 
 /// Version of the JSON schema.
@@ -277,29 +276,6 @@ pub struct Latency {
     pub max: u64,
 }
 
-/// Stats of one operation.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct OperationStats {
-    pub name: String,
-    /// Completed requests of all steps, including failed ones.
-    pub requests: u64,
-    /// Failed requests.
-    pub errors: u64,
-    /// Number of operations that have a duration.
-    pub completed: u64,
-    /// Latency of its requests from the intended send time.
-    pub latency_ns: Option<Latency>,
-    /// Time from its intended start to its last response. Failed operations have none, except after timeouts.
-    pub duration_ns: Option<Latency>,
-    /// Calls that it waits for. Absent without traces.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub critical_path: Option<Vec<AwaitedCalls>>,
-    /// A traced request of median duration.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub typical_request: Option<Waterfall>,
-}
-
 /// Stats of one block.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -480,20 +456,6 @@ impl Latency {
     fn cells(latency: Option<Self>) -> [String; 5] {
         let values = latency.map(|of| [Some(of.p50), Some(of.p90), of.p95, Some(of.p99), Some(of.max)]);
         values.unwrap_or_default().map(measured_duration)
-    }
-}
-
-impl OperationStats {
-    fn new(name: &str, record: &OperationRecord) -> Self {
-        Self {
-            name: name.to_owned(),
-            requests: record.requests,
-            errors: record.errors,
-            completed: record.duration.len(),
-            latency_ns: Latency::from_histogram(&record.response),
-            duration_ns: Latency::from_histogram(&record.duration),
-            ..Self::default()
-        }
     }
 }
 

@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use cleave_call::telemetry::fields::{ARGS_BYTES, VALUE_BYTES};
 use cleave_common::statistics::median;
 use cleave_load_generator::recorder::StepIndex;
-use cleave_protocol::api::traces::TraceDetail;
+use cleave_protocol::api::traces::{SpanRow, TraceDetail};
 use cleave_protocol::name::RESERVED;
 use cleave_protocol::span::Stages;
-use cleave_protocol::{NodeName, SpanKind, Transport};
+use cleave_protocol::{HandlerName, NodeName, Span, SpanKind, Transport};
 use cleave_report::waterfall::Waterfall;
 use serde::{Deserialize, Serialize};
 
@@ -73,6 +73,10 @@ pub struct AwaitedCalls {
     pub remote_calls: f64,
     /// Overhead of all these calls.
     pub overhead_ns: f64,
+    /// Time that the operation waits for these calls, without the callee's calls to other handlers. Absent in reports of
+    /// versions that did not store it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waited_ns: Option<f64>,
     /// True if they only store a message. Absent otherwise.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub queued: bool,
@@ -108,6 +112,8 @@ struct Call {
     edge: (String, String),
     /// Absent if the call got no answer.
     overhead_ns: Option<u64>,
+    /// Part of the critical path in this call, without the callee's calls to other handlers.
+    waited_ns: u64,
     is_awaited: bool,
     is_queued: bool,
     /// True if it goes to another process. The queues are on the home node.
@@ -121,15 +127,12 @@ impl TracedRequest {
         let own = trace
             .spans
             .iter()
-            .map(|row| (&row.span, !row.critical.is_empty()));
+            .zip(waited_ns(&trace.spans))
+            .map(|(row, waited_ns)| (&row.span, !row.critical.is_empty(), waited_ns));
         let later = messages.iter().flat_map(|message| &message.spans);
-        let spans = own.chain(later.map(|row| (&row.span, false)));
-        let calls = spans.filter_map(|(span, is_awaited)| {
-            // No placement changes the calls to a database or a server.
-            let callee = span
-                .peer
-                .as_ref()
-                .filter(|callee| span.kind == SpanKind::Client && !callee.is_external())?;
+        let spans = own.chain(later.map(|row| (&row.span, false, 0)));
+        let calls = spans.filter_map(|(span, is_awaited, waited_ns)| {
+            let callee = called_handler(span)?;
             let sizes = [ARGS_BYTES, VALUE_BYTES].map(|key| span.int_attribute(key).unwrap_or_default());
             let is_queued = span.transport == Some(Transport::Queue);
             Some(Call {
@@ -138,6 +141,7 @@ impl TracedRequest {
                     Some(Stages::Caller(stages)) => Some(stages.overhead()),
                     _ => None,
                 },
+                waited_ns,
                 is_awaited,
                 is_queued,
                 is_remote: span.transport.is_some_and(Transport::is_between_nodes)
@@ -172,6 +176,29 @@ impl TracedRequest {
             deliveries: deliveries.collect(),
         }
     }
+}
+
+/// Returns the callee if a span is the call of a handler. No placement changes the calls to a database or a server.
+fn called_handler(span: &Span) -> Option<&HandlerName> {
+    let callee = span.peer.as_ref()?;
+    (span.kind == SpanKind::Client && !callee.is_external()).then_some(callee)
+}
+
+/// Returns a time for each row. Each part of the critical path counts for the innermost call of a handler around it.
+fn waited_ns(rows: &[SpanRow]) -> Vec<u64> {
+    let mut waited = vec![0; rows.len()];
+    let mut open_calls: Vec<usize> = Vec::new();
+    for (index, row) in rows.iter().enumerate() {
+        open_calls.retain(|call| rows[*call].depth < row.depth);
+        if called_handler(&row.span).is_some() {
+            open_calls.push(index);
+        }
+        if let Some(call) = open_calls.last() {
+            let parts = row.critical.iter().map(|(start, end)| end.saturating_sub(*start));
+            waited[*call] += parts.sum::<u64>();
+        }
+    }
+    waited
 }
 
 impl TracedCalls {
@@ -246,6 +273,7 @@ fn critical_path(requests: &[TracedRequest], operation: usize, steps: usize) -> 
             calls: sum(|_| 1.0),
             remote_calls: sum(|call| f64::from(call.is_remote)),
             overhead_ns: sum(|call| call.overhead_ns.unwrap_or_default() as f64),
+            waited_ns: Some(sum(|call| call.waited_ns as f64)),
         }
     });
     Some(edges.collect())

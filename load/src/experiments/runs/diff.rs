@@ -2,9 +2,12 @@
 //!
 //! A slowdown is a regression if it is above the tolerance, and clearly larger than the variation within the runs. With
 //! several earlier runs, it must also be larger than the variation between them. Calls between handlers are exact, so one
-//! additional call is a regression.
+//! additional call is a regression. `operations` judges each operation by itself.
 
 mod benefits;
+mod operations;
+
+use std::cmp::Reverse;
 
 use cleave_common::statistics::{
     Difference, Estimate, OBSERVATIONS_MIN, Series, Test, Verdict, mean, standard_deviation,
@@ -18,6 +21,7 @@ use crate::reports::calls::OperationCalls;
 use crate::reports::diff::{CallsDiff, Change, CostChange, Metric, MetricDiff, PlacementDiff, RunDiff};
 use crate::reports::report::{PlacementResult, Report};
 use crate::statistics::distribution::has_quantile;
+use crate::statistics::exact::Failures;
 use crate::statistics::timeline::TimeSlice;
 
 /// Default of [`Baseline::tolerance`].
@@ -135,13 +139,20 @@ impl RunDiff {
             margin: baseline.tolerance,
             ..Test::new(pairs.len() * (Metric::LATENCIES_AND_CPU.len() + 1))
         };
-        let placements = pairs.iter().map(|(placement, earlier)| PlacementDiff {
-            name: placement.name.clone(),
-            metrics: [
-                benefits::metrics(baseline.newest(), run, &placement.name),
-                metrics(placement, earlier, test),
-            ]
-            .concat(),
+        let test_of_operations = Test {
+            questions: pairs
+                .iter()
+                .map(|(placement, _)| placement.operations.len())
+                .sum(),
+            ..test
+        };
+        let placements = pairs.iter().map(|(placement, earlier)| {
+            let of_all = metrics(placement, earlier, test);
+            PlacementDiff {
+                name: placement.name.clone(),
+                operations: operations::compare(placement, earlier, &of_all, test_of_operations),
+                metrics: [benefits::metrics(baseline.newest(), run, &placement.name), of_all].concat(),
+            }
         });
         let (calls, compared_operations) = calls(&baseline.newest().operation_calls, &run.operation_calls);
         let mixed_builds = mixed_builds(baseline, run);
@@ -281,12 +292,8 @@ fn pairs<'r>(
 fn metrics(run: &PlacementResult, earlier: &[&PlacementResult], test: Test) -> Vec<MetricDiff> {
     let compared = Metric::LATENCIES_AND_CPU.iter().filter_map(|metric| {
         let earlier = Vec::from_iter(earlier.iter().filter_map(|earlier| metric.read(earlier)));
-        let mut diff = MetricDiff::of_series(*metric, &metric.read(run)?, &earlier, test)?;
-        if run.is_shedding() && diff.verdict == Verdict::Shorter {
-            (diff.change, diff.verdict) = (Change::None, Verdict::Undecided);
-            diff.interval = diff.interval.map(including_0);
-        }
-        Some(diff)
+        let diff = MetricDiff::of_series(*metric, &metric.read(run)?, &earlier, test)?;
+        Some(diff.allowing_for_shed_requests(run))
     });
     compared
         .chain([MetricDiff::of_errors(run, earlier, test)])
@@ -307,36 +314,66 @@ impl MetricDiff {
             .map(|part| part - pattern.value + value)
             .collect();
         let Difference {
-            mut interval,
-            mut verdict,
-            mut resolution,
+            interval,
+            verdict,
+            resolution,
             ..
         } = Difference::of_series(&Series { value, parts }, run, test);
-        let next = Estimate::of_next(&values).filter(|_| values.len() >= RUNS_MIN && value > 0.0);
-        let usual = next.map(|next| next.half_width(test.verdict_risk()) / value);
-        if verdict.has_winner() && usual.is_some_and(|usual| (run.value / value - 1.0).abs() <= usual) {
-            (verdict, resolution) = (Verdict::Undecided, usual);
-            interval = interval.map(including_0);
-        }
         let is_tolerated = (run.value - value).abs() <= test.margin * value;
-        Some(Self {
+        let diff = Self {
             metric,
             baseline: value,
             run: run.value,
             interval,
-            between_runs: next
-                .and_then(|_| standard_deviation(&values))
-                .map(|deviation| deviation / value),
+            between_runs: None,
             verdict,
             resolution,
             change: if is_tolerated { Change::None } else { verdict.into() },
-        })
+        };
+        Some(diff.allowing_for_variation_between(&values, test))
+    }
+
+    /// Withdraws a verdict if the earlier runs, which have these values, differ as much among themselves.
+    fn allowing_for_variation_between(mut self, values: &[f64], test: Test) -> Self {
+        let Some(next) =
+            Estimate::of_next(values).filter(|_| values.len() >= RUNS_MIN && self.baseline > 0.0)
+        else {
+            return self;
+        };
+        self.between_runs = standard_deviation(values).map(|deviation| deviation / self.baseline);
+
+        let usual = next.half_width(test.verdict_risk()) / self.baseline;
+        if self.verdict.has_winner() && (self.run / self.baseline - 1.0).abs() <= usual {
+            self.withdraw_verdict();
+            self.resolution = Some(usual);
+        }
+        self
+    }
+
+    /// Withdraws an improvement if the times of the run are those of a selection of its requests.
+    fn allowing_for_shed_requests(mut self, run: &PlacementResult) -> Self {
+        if run.is_shedding() && self.verdict == Verdict::Shorter {
+            self.withdraw_verdict();
+        }
+        self
+    }
+
+    fn withdraw_verdict(&mut self) {
+        self.verdict = Verdict::Undecided;
+        self.change = Change::None;
+        self.interval = self.interval.map(including_0);
     }
 
     fn of_errors(run: &PlacementResult, earlier: &[&PlacementResult], test: Test) -> Self {
-        let sum = |count: fn(&PlacementResult) -> u64| earlier.iter().copied().map(count).sum();
-        let before = Estimate::share(sum(|of| of.errors), sum(|of| of.requests));
-        let now = Estimate::share(run.errors, run.requests);
+        let [now, before] = [&[run], earlier].map(|runs| Failures {
+            failed: runs.iter().map(|run| run.errors).sum(),
+            requests: runs.iter().map(|run| run.requests).sum(),
+        });
+        Self::of_failures(now, before, test)
+    }
+
+    fn of_failures(now: Failures, before: Failures, test: Test) -> Self {
+        let [now, before] = [now, before].map(|of| Estimate::share(of.failed, of.requests));
         let more = now.minus(before);
         let verdict = match more.half_width(test.verdict_risk()).max(ERRORS_MARGIN) {
             chance if more.value > chance => Verdict::Longer,
@@ -400,6 +437,15 @@ fn calls(earlier: &[OperationCalls], run: &[OperationCalls]) -> (Vec<CallsDiff>,
         });
         changed.extend(differences.filter(|edge| edge.baseline != edge.run));
     }
+
+    // A chatty boundary also multiplies the statements behind it, and is their cause.
+    let is_external = |name: &str| HandlerName::parse_traced(name).is_ok_and(|name| name.is_external());
+    changed.sort_by_key(|edge: &CallsDiff| {
+        (
+            is_external(&edge.callee),
+            Reverse(edge.run.abs_diff(edge.baseline)),
+        )
+    });
     (changed, compared)
 }
 

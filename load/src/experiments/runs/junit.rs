@@ -1,6 +1,8 @@
 //! The checks of a run as JUnit XML, which CI systems show as test results.
 //!
-//! Each threshold, each metric of a baseline and each operation's calls is one test case. So the file names what failed.
+//! Each threshold, each metric of a baseline or of one of its operations, and the calls are one test case. So the file
+//! names what failed.
+//!
 //! More than a few errors fail, unless a threshold allows them. A run that was cut short is an error, and passes nothing.
 //! Other warnings, and metrics that are not decided, are skipped test cases.
 
@@ -142,8 +144,15 @@ fn baseline_cases(diff: &RunDiff) -> Vec<TestCase> {
         outcome: CaseOutcome::Skipped(warning.clone()),
     }));
     for placement in &diff.placements {
-        cases.extend(placement.metrics.iter().map(|metric| {
-            let name = format!("{} is not worse than {}", metric.metric.label(), diff.baseline);
+        let of_all = placement
+            .metrics
+            .iter()
+            .map(|metric| (metric.metric.label().to_owned(), metric));
+        let of_operations = placement
+            .operation_metrics()
+            .map(|(operation, metric)| (format!("{} of {}", metric.metric.label(), operation.name), metric));
+        cases.extend(of_all.chain(of_operations).map(|(subject, metric)| {
+            let name = format!("{subject} is not worse than {}", diff.baseline);
             let is_worse = metric.change == Change::Regression;
             let mut case = TestCase::new(&placement.name, &name, is_worse.then(|| metric.sentence()));
             if metric.is_open(diff.tolerance) {

@@ -1,14 +1,23 @@
-//! Describes a comparison of runs for people.
+//! Describes a comparison of runs for people: its values and tables. `summary` has the sentences.
 
 use cleave_common::statistics::Verdict;
 use cleave_report::document::{Cell, Document, Section, Table, Tone};
 use cleave_report::format;
 
-use super::{CallsDiff, Change, Metric, MetricDiff, PlacementDiff, RunDiff};
+use super::{CallsDiff, Change, EdgeTimeDiff, Metric, MetricDiff, PlacementDiff, RunDiff};
 use crate::reports::report::Report;
 
-/// Most open metrics that the summary names, so that it fits on a screen.
-const OPEN_MAX: usize = 3;
+const METRIC_COLUMNS: [(&str, &str); 6] = [
+    ("metric", "What is compared."),
+    ("#baseline", "The mean of the runs in the baseline."),
+    ("#this run", "The value in this run."),
+    ("#change", "How this run differs from the baseline."),
+    ("#95 % CI", "The 95 % confidence interval of the change."),
+    (
+        "result",
+        "Whether the change can be told from noise, and its direction.",
+    ),
+];
 
 impl Metric {
     /// Returns the name in tables.
@@ -82,7 +91,7 @@ impl MetricDiff {
         }
     }
 
-    fn cells(&self) -> [Cell; 6] {
+    fn cells(&self, label: &str) -> [Cell; 6] {
         let interval = self.interval.map(|(low, high)| {
             format!(
                 "{} … {}",
@@ -96,13 +105,21 @@ impl MetricDiff {
             Change::None => Tone::Soft,
         };
         [
-            self.metric.label().into(),
+            label.into(),
             self.metric.show(self.baseline).into(),
             self.metric.show(self.run).into(),
             self.metric.show_change(self.run - self.baseline).into(),
             interval.unwrap_or_default().into(),
             Cell::new(self.answer(), tone),
         ]
+    }
+}
+
+impl EdgeTimeDiff {
+    /// Describes the change: `frontend → catalog: 9.00 ms instead of 3.00 ms`.
+    pub(super) fn sentence(&self) -> String {
+        let [run, baseline] = [self.run_ns, self.baseline_ns].map(format::duration_f64);
+        format!("{} → {}: {run} instead of {baseline}", self.caller, self.callee)
     }
 }
 
@@ -135,109 +152,6 @@ impl CallsDiff {
 }
 
 impl RunDiff {
-    /// Summarizes the comparison, and names what is not decided.
-    pub fn summary(&self) -> String {
-        // Failed requests distort the other metrics, so they come first.
-        let mut metrics = Vec::from_iter(self.worse_metrics());
-        metrics.sort_by_key(|(_, diff)| diff.metric != Metric::Errors);
-        let metrics = metrics.into_iter().map(|(placement, diff)| {
-            let verb = if diff.metric == Metric::Errors { "are" } else { "is" };
-            format!(
-                "{} of {} {verb} {}",
-                diff.metric.label(),
-                placement.name,
-                diff.sentence()
-            )
-        });
-        let calls = self.calls.iter().filter(|edge| edge.is_regression());
-        let calls = calls.map(|edge| format!("`{}` causes more calls, {}", edge.operation, edge.sentence()));
-        let worse: Vec<String> = metrics.chain(calls).collect();
-        let tolerance = self
-            .tolerance
-            .map(|share| format!(" (tolerance {} %)", format::round_number(share * 100.0)));
-        let baseline = format!("{}{}", self.baseline, tolerance.unwrap_or_default());
-        let mut open = Vec::from_iter(self.placements.iter().flat_map(|placement| {
-            let of = if self.placements.len() > 1 {
-                format!(" of {}", placement.name)
-            } else {
-                String::new()
-            };
-            let open = placement
-                .metrics
-                .iter()
-                .filter(|metric| metric.is_open(self.tolerance));
-            open.map(move |metric| format!("{}{of} is {}", metric.metric.label(), metric.answer()))
-        }));
-        if open.len() > OPEN_MAX {
-            let more = open.split_off(OPEN_MAX - 1).len();
-            open.push(format!("{more} more are open"));
-        }
-
-        let mut result = match worse.as_slice() {
-            // Short rounds leave most tails open. The headline has the answer, and the tables have these.
-            [] if !self.split_costs.is_empty() && !open.is_empty() => {
-                format!("No regression was found against {baseline}, but not every metric is decided.")
-            }
-            [] if open.is_empty() => format!("No regression against {baseline}."),
-            [] => format!(
-                "No regression was found against {baseline}, but {}.",
-                open.join("; ")
-            ),
-            [first] => format!("Worse than {baseline}: {first}."),
-            [first, rest @ ..] => format!("Worse than {baseline}: {first}, and {} more.", rest.len()),
-        };
-        if self.may_be_drift() {
-            result.push_str(" The machine's speed also varies between runs: measure again to confirm.");
-        }
-        if self.unreliable.is_empty() {
-            result
-        } else {
-            format!("{result} Not reliable: {}.", self.unreliable.join(" and "))
-        }
-    }
-
-    fn worse_metrics(&self) -> impl Iterator<Item = (&PlacementDiff, &MetricDiff)> {
-        let all = self
-            .placements
-            .iter()
-            .flat_map(|placement| placement.metrics.iter().map(move |diff| (placement, diff)));
-        all.filter(|(_, diff)| diff.change == Change::Regression)
-    }
-
-    /// Returns true if a split with the same calls is only slower, and too few runs show how much times usually vary.
-    fn may_be_drift(&self) -> bool {
-        let mut worse = self.worse_metrics().map(|(_, diff)| diff);
-        !self.split_costs.is_empty()
-            && self.calls.is_empty()
-            && self.has_regression()
-            && worse
-                .all(|diff| Metric::LATENCIES_AND_CPU.contains(&diff.metric) && diff.between_runs.is_none())
-    }
-
-    /// Says how the cost of a split has changed, if both runs have measured it.
-    pub(in crate::reports) fn headline(&self) -> Option<String> {
-        let tolerance = self.tolerance.unwrap_or_default();
-        let change = self.split_costs.first()?;
-        let sentence = change.sentence(tolerance, self.split_costs.len() > 1);
-        if self
-            .worse_metrics()
-            .any(|(_, diff)| diff.metric == Metric::Errors)
-        {
-            return Some(format!(
-                "More requests fail than in {}. {sentence}",
-                self.baseline
-            ));
-        }
-
-        // The check also covers the times of each side, and decides the exit code.
-        let is_worse = self.has_regression() && change.is_clear(tolerance) == Some(false);
-        Some(if is_worse {
-            format!("{sentence} But the run is worse than its baseline.")
-        } else {
-            sentence
-        })
-    }
-
     /// Returns the reasons why the times of the runs cannot be compared.
     pub(in crate::reports) fn warnings(&self) -> Vec<String> {
         self.mixed_builds
@@ -267,16 +181,21 @@ impl RunDiff {
 
     /// Describes the comparison as parts of a report.
     pub fn sections(&self) -> Vec<Section> {
-        // One screen has room for one table, which should be one with a change.
-        let mut placements = Vec::from_iter(&self.placements);
-        placements.sort_by_key(|placement| {
-            placement
-                .metrics
-                .iter()
-                .all(|metric| metric.change == Change::None)
+        let is_changed = |diff: &MetricDiff| diff.change != Change::None;
+        let of_operations = self.placements.iter().filter_map(|placement| {
+            let has_change = placement.operation_metrics().any(|(_, diff)| is_changed(diff));
+            Some((has_change, self.operations_section(placement)?))
         });
-        let mut sections = Vec::from_iter(placements.into_iter().map(|placement| self.section(placement)));
-        sections.push(self.calls_section());
+        let of_all = self
+            .placements
+            .iter()
+            .map(|placement| (placement.metrics.iter().any(is_changed), self.section(placement)));
+        let mut sections = Vec::from_iter(of_operations.chain(of_all));
+        sections.push((!self.calls.is_empty(), self.calls_section()));
+
+        // One screen has room for one table, which should be one with a change.
+        sections.sort_by_key(|(has_change, _)| !has_change);
+        let mut sections = Vec::from_iter(sections.into_iter().map(|(_, section)| section));
         if !self.notes.is_empty() {
             sections.push(Section::with_paragraphs(
                 "Limits of this comparison",
@@ -286,20 +205,35 @@ impl RunDiff {
         sections
     }
 
+    fn operations_section(&self, placement: &PlacementDiff) -> Option<Section> {
+        let mut columns = METRIC_COLUMNS;
+        columns[0] = (
+            "operation",
+            "The median duration of an operation, or its failed requests.",
+        );
+        let mut table = Table::new(&columns);
+        for (operation, diff) in placement.operation_metrics() {
+            table.row(match diff.metric {
+                Metric::Errors => diff.cells(&format!("errors of {}", operation.name)),
+                _ => diff.cells(&operation.name),
+            });
+        }
+
+        let edges = placement.operations.iter().filter_map(|operation| {
+            let edge = operation.edge.as_ref()?.sentence();
+            Some(format!(
+                "Most of the change of `{}` is in {edge}.",
+                operation.name
+            ))
+        });
+        let heading = format!("Operations of {} against {}", placement.name, self.baseline);
+        (!table.rows.is_empty()).then(|| Section::with_table(&heading, table).introduced_by(edges))
+    }
+
     fn section(&self, placement: &PlacementDiff) -> Section {
-        let mut table = Table::new(&[
-            ("metric", "What is compared."),
-            ("#baseline", "The mean of the runs in the baseline."),
-            ("#this run", "The value in this run."),
-            ("#change", "How this run differs from the baseline."),
-            ("#95 % CI", "The 95 % confidence interval of the change."),
-            (
-                "result",
-                "Whether the change can be told from noise, and its direction.",
-            ),
-        ]);
+        let mut table = Table::new(&METRIC_COLUMNS);
         for metric in &placement.metrics {
-            table.row(metric.cells());
+            table.row(metric.cells(metric.metric.label()));
         }
         let spreads = placement.metrics.iter().filter_map(|metric| {
             let spread = format::percent(metric.between_runs?);

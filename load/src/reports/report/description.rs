@@ -73,7 +73,7 @@ impl Report {
                 .iter()
                 .flat_map(|placement| placement.error_traces.clone())
                 .collect(),
-            sentences: (self.baseline.iter().map(RunDiff::summary))
+            sentences: (self.baseline.iter().flat_map(RunDiff::below_headline))
                 .chain(held)
                 .chain(changed)
                 .chain(format::sentences(&self.notes))

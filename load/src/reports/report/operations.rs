@@ -1,12 +1,60 @@
 //! Results of each operation of the scenario: the time that a user waits for it.
 
+use cleave_load_generator::recorder::OperationRecord;
 use cleave_report::document::{Section, Table};
 use cleave_report::format;
+use cleave_report::waterfall::Waterfall;
+use serde::{Deserialize, Serialize};
 
 use super::{Latency, PlacementResult, Report};
+use crate::statistics::traced_calls::AwaitedCalls;
 
 const POOLED: &str = "p50 is the median that the comparison uses. The other percentiles are of all rounds together, and \
                       can differ from those of the comparison.";
+
+/// Stats of one operation.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OperationStats {
+    pub name: String,
+    /// Completed requests of all steps, including failed ones.
+    pub requests: u64,
+    /// Failed requests.
+    pub errors: u64,
+    /// Number of operations that have a duration.
+    pub completed: u64,
+    /// Latency of its requests from the intended send time.
+    pub latency_ns: Option<Latency>,
+    /// Time from its intended start to its last response. Failed operations have none, except after timeouts.
+    pub duration_ns: Option<Latency>,
+    /// Medians of the duration in consecutive parts of the run. Absent in reports of versions that did not store them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub part_medians_ns: Vec<u64>,
+    /// Calls that it waits for. Absent without traces.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub critical_path: Option<Vec<AwaitedCalls>>,
+    /// A traced request of median duration.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub typical_request: Option<Waterfall>,
+}
+
+impl OperationStats {
+    /// Largest number of parts. With fewer, one disturbed part would hide a change of one among many operations.
+    pub(crate) const PARTS: usize = 12;
+
+    pub(super) fn new(name: &str, record: &OperationRecord) -> Self {
+        Self {
+            name: name.to_owned(),
+            requests: record.requests,
+            errors: record.errors,
+            completed: record.duration.len(),
+            latency_ns: Latency::from_histogram(&record.response),
+            duration_ns: Latency::from_histogram(&record.duration),
+            part_medians_ns: record.sample.part_medians(Self::PARTS),
+            ..Self::default()
+        }
+    }
+}
 
 /// Describes all operations of one placement.
 pub(super) fn section(report: &Report, placement: &PlacementResult) -> Section {

@@ -47,6 +47,7 @@ pub(super) fn critical_path(edges: &[(&str, f64)], remote_calls: f64) -> Option<
         calls: 2.0,
         remote_calls,
         overhead_ns: *overhead_ns,
+        waited_ns: None,
     };
     Some(edges.iter().map(calls).collect())
 }
@@ -91,6 +92,7 @@ pub(crate) fn placement(name: &str) -> PlacementResult {
             completed: 999,
             latency_ns,
             duration_ns: latency_ns,
+            part_medians_ns: Vec::new(),
             critical_path: critical_path(&[("catalog", 2e3), ("cart", 1e3)], 0.0),
         }],
         cores: Cores {

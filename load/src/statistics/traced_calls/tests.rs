@@ -70,3 +70,29 @@ fn path_of_an_operation_adds_the_usual_request_of_each_step() {
     assert_eq!((paths[&0][0].calls, paths[&0][0].overhead_ns), (2.0, 150.0));
     assert!(!paths.contains_key(&1), "its second step has no trace");
 }
+
+#[test]
+fn time_of_an_edge_has_the_work_and_statements_of_its_callee_but_not_its_calls() {
+    let row = |depth, kind, callee: &str, ns| {
+        let mut row = call("web", "any", Transport::Quic, ns);
+        (row.depth, row.span.kind) = (depth, kind);
+        row.span.peer = HandlerName::parse_traced(callee).ok();
+        row
+    };
+    let rows = vec![
+        row(1, SpanKind::Client, "cart", 1),
+        row(2, SpanKind::Server, "web", 20),
+        row(3, SpanKind::Client, "stock", 300),
+        row(4, SpanKind::Server, "cart", 4_000),
+        row(3, SpanKind::Client, "db:carts", 50_000),
+        row(1, SpanKind::Client, "db:pages", 600_000),
+    ];
+    let paths = TracedCalls::new(&[TracedRequest::new(step(0, 0), &trace(rows), &[])], &[1]).critical_paths;
+    let times = paths[&0]
+        .iter()
+        .map(|calls| (calls.callee.as_str(), calls.waited_ns));
+    assert_eq!(
+        times.collect::<Vec<_>>(),
+        [("cart", Some(50_021.0)), ("stock", Some(4_300.0))]
+    );
+}

@@ -121,6 +121,7 @@ mod tests {
             calls: 1.0,
             remote_calls: 1.0,
             overhead_ns: 1e3 * decay.powi(edge),
+            waited_ns: None,
         }));
         let total_ns = path.iter().map(|calls| calls.overhead_ns).sum();
         (of_added_time(&[], &path, total_ns), total_ns)

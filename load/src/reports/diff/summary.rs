@@ -1,0 +1,231 @@
+//! Summarizes a comparison of runs. It leads with the operation and the edge that have changed most.
+
+use std::cmp::Reverse;
+
+use cleave_report::format;
+
+use super::{CallsDiff, Change, EdgeTimeDiff, Metric, MetricDiff, OperationDiff, PlacementDiff, RunDiff};
+
+/// Most open metrics that the summary names, so that it fits on a screen.
+const OPEN_MAX: usize = 3;
+
+impl RunDiff {
+    /// Summarizes the comparison, and names what is not decided.
+    pub fn summary(&self) -> String {
+        let sentences = self.lead().into_iter().chain(self.remarks());
+        Vec::from_iter(sentences).join(" ")
+    }
+
+    /// Returns the title of a report: how the cost of its split has changed, or else the largest change, if any.
+    pub(in crate::reports) fn headline(&self) -> Option<String> {
+        let tolerance = self.tolerance.unwrap_or_default();
+        let Some(change) = self.split_costs.first() else {
+            return self.lead();
+        };
+        let sentence = change.sentence(tolerance, self.split_costs.len() > 1);
+        if self.worse_metrics().any(|diff| diff.metric == Metric::Errors) {
+            return Some(format!(
+                "More requests fail than in {}. {sentence}",
+                self.baseline
+            ));
+        }
+
+        // The check also covers the times of each side, and decides the exit code.
+        let is_worse = self.has_regression() && change.is_clear(tolerance) == Some(false);
+        Some(if is_worse {
+            format!("{sentence} But the run is worse than its baseline.")
+        } else {
+            sentence
+        })
+    }
+
+    /// Returns the part of the summary that the headline does not have.
+    pub(in crate::reports) fn below_headline(&self) -> Vec<String> {
+        if self.split_costs.is_empty() { self.remarks() } else { vec![self.summary()] }
+    }
+
+    /// Names the largest regression, or else the largest improvement of an operation.
+    fn lead(&self) -> Option<String> {
+        let (word, change) = if self.has_regression() {
+            ("Worse", Change::Regression)
+        } else {
+            ("Better", Change::Improvement)
+        };
+        let mut findings = self.findings(change);
+        if change == Change::Improvement && !self.has_better_operation() {
+            findings.clear();
+        }
+
+        let (first, rest) = findings.split_first()?;
+        let more = if rest.is_empty() {
+            String::new()
+        } else {
+            format!(", and {} more", rest.len())
+        };
+        Some(format!("{word} than {}: {first}{more}.", self.baseline_text()))
+    }
+
+    fn has_better_operation(&self) -> bool {
+        let operations = self.placements.iter().flat_map(|placement| &placement.operations);
+        let mut metrics = operations.flat_map(|operation| &operation.metrics);
+        metrics.any(|diff| diff.change == Change::Improvement) || !self.calls.is_empty()
+    }
+
+    /// Returns the sentences that follow the lead.
+    fn remarks(&self) -> Vec<String> {
+        let open = self.open_questions();
+        let has_lead = self.lead().is_some();
+        let against = if has_lead {
+            String::new()
+        } else {
+            format!(" against {}", self.baseline_text())
+        };
+        let verdict = match open.as_slice() {
+            _ if self.has_regression() => None,
+            [] => (!has_lead).then(|| format!("No regression{against}.")),
+            // Short rounds leave most tails open. The headline has the answer, and the tables have these.
+            _ if !self.split_costs.is_empty() => Some(format!(
+                "No regression was found{against}, but not every metric is decided."
+            )),
+            _ => Some(format!(
+                "No regression was found{against}, but {}.",
+                open.join("; ")
+            )),
+        };
+
+        let drift = "The machine's speed also varies between runs: measure again to confirm.";
+        let drift = self.may_be_drift().then(|| drift.to_owned());
+        let unreliable = (!self.unreliable.is_empty())
+            .then(|| format!("Not reliable: {}.", self.unreliable.join(" and ")));
+        [verdict, drift, unreliable].into_iter().flatten().collect()
+    }
+
+    fn baseline_text(&self) -> String {
+        let tolerance = self
+            .tolerance
+            .map(|share| format!(" (tolerance {} %)", format::round_number(share * 100.0)));
+        format!("{}{}", self.baseline, tolerance.unwrap_or_default())
+    }
+
+    /// Describes all changes in one direction. Failed requests distort the other metrics, so they come first. Then come
+    /// the times of operations, their calls, and the metrics of all requests.
+    fn findings(&self, change: Change) -> Vec<String> {
+        let mut of_operations = Vec::new();
+        let mut of_all = Vec::new();
+        for placement in &self.placements {
+            for operation in &placement.operations {
+                let changed = operation.metrics.iter().filter(|diff| diff.change == change);
+                of_operations.extend(changed.map(|diff| (placement, operation, diff)));
+            }
+            let changed = placement.metrics.iter().filter(|diff| diff.change == change);
+            let own = changed.filter(|diff| !placement.is_of_only_operation(diff));
+            of_all.extend(own.map(|diff| (diff.metric, diff.statement(&placement.name))));
+        }
+        of_operations.sort_by_key(|(.., diff)| Reverse(diff.importance()));
+
+        let is_worse = change == Change::Regression;
+        let mut calls = Vec::from_iter(self.calls.iter().filter(|edge| edge.is_regression() == is_worse));
+        let mut findings = Vec::new();
+        for (placement, operation, diff) in of_operations {
+            let subject = self.operation_text(placement, operation);
+            let text = if diff.metric == Metric::Errors {
+                diff.statement(&subject)
+            } else {
+                let cause = take_cause(operation, &mut calls).map(|edge| format!(" ({edge})"));
+                format!("{subject} takes {}{}", diff.sentence(), cause.unwrap_or_default())
+            };
+            findings.push((diff.metric == Metric::Errors, text));
+        }
+
+        let amount = if is_worse { "more" } else { "fewer" };
+        findings.extend(calls.iter().map(|edge| {
+            (
+                false,
+                format!("`{}` causes {amount} calls, {}", edge.operation, edge.sentence()),
+            )
+        }));
+        findings.extend(
+            of_all
+                .into_iter()
+                .map(|(metric, text)| (metric == Metric::Errors, text)),
+        );
+        findings.sort_by_key(|(is_failure, _)| !is_failure);
+        findings.into_iter().map(|(_, text)| text).collect()
+    }
+
+    fn operation_text(&self, placement: &PlacementDiff, operation: &OperationDiff) -> String {
+        match self.placements.len() {
+            1 => format!("`{}`", operation.name),
+            _ => format!("`{}` in {}", operation.name, placement.name),
+        }
+    }
+
+    /// Describes the metrics for which a regression is neither found nor excluded.
+    fn open_questions(&self) -> Vec<String> {
+        let mut open = Vec::new();
+        let mut operations = Vec::new();
+        for placement in &self.placements {
+            let of = match self.placements.len() {
+                1 => String::new(),
+                _ => format!(" of {}", placement.name),
+            };
+            let metrics = placement
+                .metrics
+                .iter()
+                .filter(|diff| diff.is_open(self.tolerance));
+            open.extend(metrics.map(|diff| format!("{}{of} is {}", diff.metric.label(), diff.answer())));
+
+            let metrics = placement
+                .operation_metrics()
+                .filter(|(_, diff)| diff.is_open(self.tolerance));
+            operations.extend(metrics.map(|(operation, diff)| {
+                format!(
+                    "{} is {}",
+                    self.operation_text(placement, operation),
+                    diff.answer()
+                )
+            }));
+        }
+
+        if operations.len() > 1 {
+            operations = vec![format!("{} operations are not decided", operations.len())];
+        }
+        open.splice(..0, operations);
+        if open.len() > OPEN_MAX {
+            let more = open.split_off(OPEN_MAX - 1).len();
+            open.push(format!("{more} more are open"));
+        }
+        open
+    }
+
+    /// Returns true if a split with the same calls is only slower, and too few runs show how much times usually vary.
+    fn may_be_drift(&self) -> bool {
+        !self.split_costs.is_empty()
+            && self.calls.is_empty()
+            && self.has_regression()
+            && self
+                .worse_metrics()
+                .all(|diff| Metric::LATENCIES_AND_CPU.contains(&diff.metric) && diff.between_runs.is_none())
+    }
+}
+
+/// Describes the edge that explains the new time of an operation. If its calls have changed, it is removed from `calls`.
+fn take_cause(operation: &OperationDiff, calls: &mut Vec<&CallsDiff>) -> Option<String> {
+    let is_cause = |calls: &&CallsDiff| {
+        let edge = operation.edge.as_ref();
+        calls.operation == operation.name
+            && edge.is_none_or(|edge| edge.caller == calls.caller && edge.callee == calls.callee)
+    };
+    match calls.iter().position(is_cause) {
+        Some(index) => Some(calls.remove(index).sentence()),
+        None => operation.edge.as_ref().map(EdgeTimeDiff::sentence),
+    }
+}
+
+impl MetricDiff {
+    /// Describes the change with its subject: `p50 of together is 2.00 ms instead of 1.00 ms`.
+    fn statement(&self, subject: &str) -> String {
+        let verb = if self.metric == Metric::Errors { "are" } else { "is" };
+        format!("{} of {subject} {verb} {}", self.metric.label(), self.sentence())
+    }
+}
