@@ -36,9 +36,33 @@ pub fn describe(all: &[ChangedAnswers]) -> Option<String> {
         expected,
         found,
     } = all.iter().max_by_key(|one| one.changed)?;
+
+    let without_numbers = |text: &str| text.replace(|char: char| char.is_ascii_digit() || char == '.', "");
+    let hint = if without_numbers(expected) == without_numbers(found) {
+        " If the number is a measured time, say so in its name, as in `took-ms`."
+    } else {
+        ""
+    };
     Some(format!(
         "In {side}, {changed} of {compared} concurrent requests such as `{request}` got another answer than in {reference}: \
          `{found}` instead of `{expected}`. A callee may remember something between two calls, but each call can get another \
-         instance. Pass the value as an argument, or store it with `wasi:keyvalue`."
+         instance. Pass the value as an argument, or store it with `wasi:keyvalue`.{hint}"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_changed_number_can_be_a_time() {
+        for (found, has_hint) in [("[7,2.5]", true), ("[7,null]", false)] {
+            let changed = ChangedAnswers {
+                expected: "[7,0]".to_owned(),
+                found: found.to_owned(),
+                ..ChangedAnswers::default()
+            };
+            assert_eq!(describe(&[changed]).unwrap().contains("measured time"), has_hint);
+        }
+    }
 }

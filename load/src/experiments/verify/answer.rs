@@ -2,11 +2,15 @@
 //! placements.
 //!
 //! Answers contain ids, times and other parts that differ between any two replays. A part counts as different only if
-//! it is equal in all replays of the first placement, and if all replays of the other one change it alike.
+//! it is equal in all replays of the first placement, and if all replays of the other one change it alike. Measured
+//! `durations` never count.
+
+mod durations;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cleave_load_generator::client::{self, Failure, Response};
 use cleave_load_model::schedule::splitmix64;
@@ -45,6 +49,8 @@ pub(super) struct ComparableAnswer {
     body: Arc<str>,
     /// True if the body is longer.
     pub(super) is_cut: bool,
+    /// Time from the request to the end of the response.
+    elapsed: Duration,
 }
 
 /// Result of a request.
@@ -73,7 +79,7 @@ pub(super) struct Comparison {
 
 impl ComparableAnswer {
     /// Creates an answer from a response and its body.
-    pub(super) fn new(response: &Response, body: &[u8]) -> Self {
+    pub(super) fn new(response: &Response, body: &[u8], elapsed: Duration) -> Self {
         let (part, is_cut) = match body.get(..BODY_BYTES_MAX) {
             Some(part) if body.len() > BODY_BYTES_MAX => (part, true),
             _ => (body, false),
@@ -89,6 +95,7 @@ impl ComparableAnswer {
             headers: header_lines(&response.headers).into(),
             body,
             is_cut,
+            elapsed,
         }
     }
 
@@ -99,6 +106,7 @@ impl ComparableAnswer {
             headers: "".into(),
             body: body.into(),
             is_cut: false,
+            elapsed: Duration::ZERO,
         }
     }
 
@@ -217,9 +225,9 @@ pub(super) fn describe(outcome: &AnswerResult) -> String {
     }
 }
 
-fn compare_texts(
-    expected: &[ComparableAnswer],
-    found: &[ComparableAnswer],
+fn compare_texts<'a>(
+    expected: &'a [ComparableAnswer],
+    found: &'a [ComparableAnswer],
     text: impl Fn(&ComparableAnswer) -> &Arc<str>,
 ) -> Comparison {
     let Some(first) = expected.first().map(&text) else {
@@ -228,35 +236,57 @@ fn compare_texts(
     if expected.iter().chain(found).all(|answer| text(answer) == first) {
         return Comparison::default();
     }
-    let reference = tokens::split(first);
-    let mut noise = Noise::new(reference.len());
+
+    // With one limit for all answers, equal values stay equal.
+    let longest = expected.iter().chain(found).map(|answer| answer.elapsed).max();
+    let split = |answer: &'a ComparableAnswer| Text::new(text(answer), longest.unwrap_or_default());
+    let reference = split(&expected[0]);
+    let mut noise = Noise::new(reference.tokens.len());
     for answer in &expected[1..] {
-        noise.learn(&reference, &tokens::split(text(answer)));
+        noise.learn(&reference.masked, &split(answer).masked);
     }
-    let found: Vec<Vec<&str>> = found.iter().map(|answer| tokens::split(text(answer))).collect();
+    let found: Vec<Text<'_>> = found.iter().map(split).collect();
     Comparison {
         change: shared_change(&reference, &found, &noise),
         noise: noise.words,
     }
 }
 
+/// The headers or the body of an answer.
+struct Text<'t> {
+    tokens: Vec<&'t str>,
+    /// The same tokens, in which all measured durations are equal.
+    masked: Vec<&'t str>,
+}
+
+impl<'t> Text<'t> {
+    fn new(text: &'t str, elapsed: Duration) -> Self {
+        let tokens = tokens::split(text);
+        Self {
+            masked: durations::mask(&tokens, elapsed),
+            tokens,
+        }
+    }
+}
+
 /// Returns the difference that all found texts have in common.
-fn shared_change(reference: &[&str], found: &[Vec<&str>], noise: &Noise) -> Option<AnswerChange> {
+fn shared_change(reference: &Text<'_>, found: &[Text<'_>], noise: &Noise) -> Option<AnswerChange> {
     let hunks: Vec<Vec<Hunk>> = found
         .iter()
         .map(|found| {
-            let mut hunks = tokens::diff(reference, found);
+            let mut hunks = tokens::diff(&reference.masked, &found.masked);
             hunks.retain(|hunk| !noise.explains(hunk));
             hunks
         })
         .collect();
     let (first, others) = found.split_first()?;
+    let (reference, first) = (&reference.tokens[..], &first.tokens[..]);
     let (first_hunks, other_hunks) = hunks.split_first()?;
     let is_shared = |hunk: &&Hunk| {
         others.iter().zip(other_hunks).all(|(found, hunks)| {
             at_place_of(hunk, hunks)
                 .iter()
-                .any(|other| is_same_change((hunk, first), (other, found)))
+                .any(|other| is_same_change((hunk, first), (other, &found.tokens)))
         })
     };
     let shared: Vec<Hunk> = first_hunks.iter().filter(is_shared).cloned().collect();

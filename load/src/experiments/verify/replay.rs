@@ -4,7 +4,7 @@
 //! visitor sends some of them before and some after the middle of the replay, when processes can be restarted.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cleave_load_generator::client::Response;
 use cleave_load_generator::session::Session;
@@ -106,7 +106,9 @@ pub(super) async fn run(
         // One connection is enough, because the requests do not overlap.
         (session.connection, session.grpc_connection) = connections;
         let step = &work.scenario.operations[request.operation].steps[request.step];
+        let sent = Instant::now();
         let response = work.exchange(session, step, request.draw).await;
+        let elapsed = sent.elapsed();
         connections = (session.connection.take(), session.grpc_connection.take());
         // The entries of a protobuf map are in random order.
         if step.grpc.is_some()
@@ -117,7 +119,8 @@ pub(super) async fn run(
         let hide = |text: &str| secrets.hide(text, &session.state.values);
         replay.push(Exchange {
             trace_id: response.as_ref().ok().and_then(Response::trace_id),
-            outcome: response.map(|response| ComparableAnswer::new(&response, &session.body).map_text(hide)),
+            outcome: response
+                .map(|response| ComparableAnswer::new(&response, &session.body, elapsed).map_text(hide)),
             calls: None,
         });
     }

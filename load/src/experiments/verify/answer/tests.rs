@@ -5,7 +5,7 @@ use http::StatusCode;
 
 use super::*;
 
-/// Returns an answer with this text.
+/// Returns an answer with this text. All answers have taken 30 ms.
 pub(in crate::experiments::verify) fn page(text: &str) -> AnswerResult {
     answer(200, &[], text.as_bytes())
 }
@@ -20,7 +20,7 @@ fn answer(status: u16, headers: &[(&'static str, &str)], body: &[u8]) -> AnswerR
         grpc_status: None,
         headers: headers.collect(),
     };
-    Ok(ComparableAnswer::new(&response, body))
+    Ok(ComparableAnswer::new(&response, body, Duration::from_millis(30)))
 }
 
 fn compare_all(expected: &[AnswerResult], found: &[AnswerResult]) -> Comparison {
@@ -77,6 +77,48 @@ fn change_between_many_ids_is_found() {
     let (kind, _, found) = compare_pages(&page, &page.replace("21 €", "20 €")).unwrap();
     assert_eq!(kind, FindingKind::Answer);
     assert!(found.contains("20 €"), "{found}");
+}
+
+#[test]
+fn measured_duration_is_no_change() {
+    for (expected, found) in [
+        (r#"{"total":7,"took-ms":0}"#, r#"{"total":7,"took-ms":24}"#),
+        (
+            r#"{"queryTimeMillis": 0, "hits": 0}"#,
+            r#"{"queryTimeMillis": 3, "hits": 0}"#,
+        ),
+        (
+            r#"{"elapsed":{"secs":0,"nanos":0}}"#,
+            r#"{"elapsed":{"secs":0,"nanos":24000000}}"#,
+        ),
+        (r#"{"took":0}"#, r#"{"took":24000}"#),
+        (r#"{"time": 0.0}"#, r#"{"time": 0.024}"#),
+        (r#"["PT0S", "0:00:00"]"#, r#"["PT0.024S", "0:00:00.024000"]"#),
+        ("7 results (0.00 seconds)", "7 results (0.02 seconds)"),
+        ("served in 90 µs, db:0ms", "served in 24.5 ms, db:21ms"),
+        ("<td>Duration</td><td>0</td>", "<td>Duration</td><td>31</td>"),
+    ] {
+        assert_eq!(compare_pages(expected, found), None);
+    }
+
+    let with = |time: &str| vec![answer(200, &[("x-response-time", time)], b""); 3];
+    assert_eq!(compare_all(&with("0"), &with("24")), Comparison::default());
+}
+
+#[test]
+fn other_numbers_are_still_compared() {
+    for (expected, found) in [
+        (r#"{"took-ms":0,"total":7}"#, r#"{"took-ms":24,"total":0}"#),
+        (r#"{"timeout_ms":5000}"#, r#"{"timeout_ms":0}"#),
+        (r#"{"duration":90}"#, r#"{"duration":0}"#),
+        (r#"{"sales_us":12}"#, r#"{"sales_us":0}"#),
+        ("after 0 ms, 7 items", "after 0 ms, 6 items"),
+        ("retry in 2 s", "retry in 0 s"),
+    ] {
+        let (kind, _, excerpt) = compare_pages(expected, found).expect(found);
+        assert_eq!(kind, FindingKind::Answer);
+        assert!(found.contains(&excerpt), "{excerpt}");
+    }
 }
 
 #[test]
