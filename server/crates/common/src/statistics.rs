@@ -1,6 +1,7 @@
 //! Decides whether two sides differ, for comparisons of placements, baselines, knees and sets of traces. Pure.
 //!
-//! - An observation is a round, or a part of a run. Requests are none, because neighbouring ones resemble each other.
+//! - An observation is a round, a batch of turns, or a part of a run. Requests are none, because neighbouring ones resemble
+//!   each other.
 //! - An interval describes the measured run. How much another run would differ is not known here.
 //! - The verdict is read from the interval, so the two cannot disagree: a side is slower if the interval excludes 0.
 //! - If a report asks several questions, excluding 0 needs more evidence than excluding any other value.
@@ -102,7 +103,39 @@ impl Difference {
                 rounds: differences,
             })
         };
-        Self::judge((base, other), evidence(), test)
+        Self::judge((base, other), evidence(), test, test.risk())
+    }
+
+    /// Compares the times of (base, other) for the same operations, which the sides served in turns. They are in the order
+    /// of the run. The value of the base is its median, and the other adds the interquartile mean of the differences.
+    ///
+    /// The intervals of all questions of the test hold together, so a report may choose one by its result. They also hold
+    /// if the run ends as soon as they are narrow enough.
+    pub fn of_turns(turns: &[(u64, u64)], test: Test) -> Self {
+        let mut bases: Vec<u64> = turns.iter().map(|(base, _)| *base).collect();
+        let base = median(&mut bases) as f64;
+
+        let estimate = |change: fn(f64, f64) -> f64| {
+            let changes = turns
+                .iter()
+                .map(|(base, other)| change(*base as f64, *other as f64));
+            Estimate::of_sequence(&changes.collect::<Vec<f64>>())
+        };
+        let difference = estimate(|base, other| other - base);
+        let log_ratio = estimate(|base, other| log(other) - log(base));
+        let Some((difference, log_ratio)) = difference.zip(log_ratio) else {
+            let mut others: Vec<u64> = turns.iter().map(|(_, other)| *other).collect();
+            return Self::undecided((base, median(&mut others) as f64));
+        };
+
+        let evidence = Evidence {
+            scale: Scale::Linear,
+            difference,
+            log_ratio,
+            rounds: Vec::new(),
+        };
+        let other = (base + difference.value).max(0.0);
+        Self::judge((base, other), Some(evidence), test, test.verdict_risk())
     }
 
     /// Compares a metric that is calculated from sums over the rounds. `values` returns those of (base, other) without
@@ -122,7 +155,7 @@ impl Difference {
                 rounds: Vec::new(),
             })
         };
-        Self::judge((base, other), evidence(), test)
+        Self::judge((base, other), evidence(), test, test.risk())
     }
 
     /// Compares two runs that were measured at different times, so that their parts have no pairs.
@@ -148,7 +181,7 @@ impl Difference {
                 rounds: Vec::new(),
             })
         };
-        Self::judge((base.value, other.value), evidence(), test)
+        Self::judge((base.value, other.value), evidence(), test, test.risk())
     }
 
     /// Returns the values of (base, other) without an interval.
@@ -163,12 +196,13 @@ impl Difference {
         }
     }
 
-    fn judge((base, other): (f64, f64), evidence: Option<Evidence>, test: Test) -> Self {
+    /// `risk` is the probability that an interval is wrong.
+    fn judge((base, other): (f64, f64), evidence: Option<Evidence>, test: Test, risk: f64) -> Self {
         let Some(evidence) = evidence else {
             return Self::undecided((base, other));
         };
 
-        let (mut low, mut high) = evidence.interval(other - base, test.risk());
+        let (mut low, mut high) = evidence.interval(other - base, risk);
         let (strict_low, strict_high) = evidence.interval(other - base, test.verdict_risk());
         let is_obvious = low.max(-high) > (OBVIOUS_FACTOR - 1.0) * base.min(other);
         if (strict_low..=strict_high).contains(&0.0) && !is_obvious {
@@ -188,7 +222,7 @@ impl Difference {
         };
 
         // A large ratio also has the error of its base. Near 1, the ratio is the difference in another unit.
-        let factor = evidence.log_ratio.half_width(test.risk()).exp();
+        let factor = evidence.log_ratio.half_width(risk).exp();
         let own = other / base / factor..=other / base * factor;
         let ratio_interval = if verdict.has_winner() && !own.contains(&1.0) {
             own.into_inner()

@@ -4,6 +4,9 @@ use super::student::{self, FREEDOM_MAX};
 
 /// Smallest number of rounds or parts that has a standard error. With fewer, their variation is itself too uncertain.
 pub const OBSERVATIONS_MIN: usize = 6;
+/// Number of batches into which a sequence is divided. Few long ones also cover slow changes, but their variation is less
+/// certain.
+const BATCHES: usize = 10;
 
 /// A measured value with its standard error.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -14,7 +17,7 @@ pub struct Estimate {
     freedom: usize,
 }
 
-/// Observations of which the lowest and the highest fifth do not count. So one disturbed round changes little.
+/// Observations of which the lowest and the highest do not count. So a disturbed one changes little.
 #[derive(Debug)]
 pub(super) struct Trimmed {
     pub(super) mean: f64,
@@ -25,10 +28,14 @@ pub(super) struct Trimmed {
 }
 
 impl Trimmed {
+    /// Leaves out a fifth at each end.
     pub(super) fn new(values: &[f64]) -> Self {
+        Self::without_ends(values, values.len() / 5)
+    }
+
+    fn without_ends(values: &[f64], cut: usize) -> Self {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
-        let cut = sorted.len() / 5;
         let kept = &sorted[cut..sorted.len() - cut];
 
         let limited = |value: &f64| value.max(kept[0]).min(kept[kept.len() - 1]);
@@ -53,6 +60,33 @@ impl Estimate {
             value: difference(base.mean, other.mean),
             variance: squares(&differences, mean(&differences)) / (base.kept * (base.kept - 1)) as f64,
             freedom: base.kept - 1,
+        })
+    }
+
+    /// Estimates the interquartile mean of consecutive values, of which neighbours may resemble each other.
+    ///
+    /// Its error is that of Yuen, from the means of batches or from the single values, whichever is larger. Few batches
+    /// sometimes agree by chance, and a run that waits for a narrow interval would end just then.
+    pub(super) fn of_sequence(values: &[f64]) -> Option<Self> {
+        let count = values.len();
+        if count < 2 * BATCHES {
+            return None;
+        }
+        let trimmed = Trimmed::without_ends(values, count / 4);
+        let centre = mean(&trimmed.winsorized);
+
+        let batch_square = |batch: usize| {
+            let values = &trimmed.winsorized[batch * count / BATCHES..(batch + 1) * count / BATCHES];
+            values.len() as f64 * (mean(values) - centre).powi(2)
+        };
+        let of_batches =
+            (0..BATCHES).map(batch_square).sum::<f64>() * (count - 1) as f64 / (BATCHES - 1) as f64;
+        let of_values = squares(&trimmed.winsorized, centre);
+
+        Some(Self {
+            value: trimmed.mean,
+            variance: of_batches.max(of_values) / (trimmed.kept * (trimmed.kept - 1)) as f64,
+            freedom: BATCHES - 1,
         })
     }
 
