@@ -18,3 +18,4 @@ pub mod runs;
 pub mod scale;
 mod trial;
 pub mod verify;
+mod warm_up;

@@ -6,8 +6,8 @@
 //! To see how:
 //! - a split that changes answers is found: `experiments/verify.rs`.
 //! - a running experiment is owned: `node/lease.rs`, then `api/src/experiments.rs` and `node/src/home/overlay.rs`.
-//! - a comparison chooses its rate and its warm-up: `experiments/compare/planning.rs` and
-//!   `experiments/compare/warm_up.rs`.
+//! - a comparison chooses its rate and its end: `experiments/compare/planning.rs` and
+//!   `experiments/compare/precision.rs`.
 //! - the CPU time and the memory of the application are measured: `node/src/process_monitor.rs`, then
 //!   `node/server_stats.rs`.
 

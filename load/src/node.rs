@@ -11,5 +11,6 @@ pub mod process;
 pub(crate) mod query_counter;
 pub mod server_stats;
 pub mod side;
+pub mod sides;
 
 pub use api::serves;

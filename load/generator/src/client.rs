@@ -42,6 +42,8 @@ pub struct Target {
     preferred_address: Arc<AtomicUsize>,
     host: HeaderValue,
     tls: Option<Tls>,
+    /// Token of the side of an experiment that serves the requests of the scenario.
+    pub side: Option<HeaderValue>,
     /// Gets the steps that are sent to it, if someone wants to see them.
     pub transcript: Option<Transcript>,
     /// Number of requests of the scenario so far, with those of setups, warm-ups and retries.
@@ -73,6 +75,7 @@ impl Target {
             preferred_address: Arc::default(),
             host,
             tls: is_https.then(|| Tls::new(name)).transpose()?,
+            side: None,
             transcript: None,
             sent: Arc::default(),
         };

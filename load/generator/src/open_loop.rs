@@ -5,6 +5,7 @@
 //! grows: the schedule itself is the queue. Warm-up arrivals are sent but not recorded. If the plan limits the time after
 //! its end, operations that are still waiting then are recorded as unsent.
 
+pub mod turns;
 mod users;
 
 use std::iter::StepBy;
@@ -29,6 +30,7 @@ use crate::worker_thread::{self, StartLine, ThreadUsage, WorkerThread};
 use crate::workload::Workload;
 use cleave_load_model::schedule::{Arrival, Arrivals, Peak, Schedule, splitmix64};
 
+use turns::Lane;
 use users::{IdleUser, Operation, Records, Users};
 
 /// Time for all threads to start before the first arrival is due.
@@ -165,16 +167,9 @@ pub async fn run<M: Meter>(
     let start_line = Arc::new(StartLine::new(plan.threads + 1, START_DELAY));
     let mut workers = JoinSet::new();
     for index in 0..plan.threads {
-        workers.spawn(spawn_thread(plan, index, &start_line, stop, &progress)?.join());
+        workers.spawn(spawn_thread(plan, Lane::ONLY, index, &start_line, stop, &progress)?.join());
     }
-    let start = tokio::select! {
-        biased;
-        start = start_line.wait() => start,
-        Some(worker) = workers.join_next() => {
-            worker.context("join a load thread")??;
-            anyhow::bail!("a load thread ended before the start");
-        }
-    };
+    let start = wait_for_start(&start_line, &mut workers).await?;
     let measured = start + plan.warmup;
     let part = plan.duration / PARTS;
     let mut readings = Vec::new();
@@ -223,11 +218,27 @@ pub async fn run<M: Meter>(
     })
 }
 
+/// Returns the start on which all threads have agreed. Fails if one has ended before it.
+async fn wait_for_start<T: 'static>(
+    start_line: &StartLine,
+    workers: &mut JoinSet<anyhow::Result<T>>,
+) -> anyhow::Result<Instant> {
+    tokio::select! {
+        biased;
+        start = start_line.wait() => Ok(start),
+        Some(worker) = workers.join_next() => {
+            worker.context("join a load thread")??;
+            anyhow::bail!("a load thread ended before the start");
+        }
+    }
+}
+
 /// Starts a thread that connects its users, waits for the other threads, and sends its arrivals.
 ///
 /// Not `async`, so that the work of the thread is compiled only in this crate.
 fn spawn_thread(
     plan: &OpenLoopPlan,
+    lane: Lane,
     index: usize,
     start_line: &Arc<StartLine>,
     stop: &Stop,
@@ -238,7 +249,7 @@ fn spawn_thread(
     let stop = stop.clone();
     let progress = progress.clone();
     WorkerThread::spawn(index, move || async move {
-        let sessions = plan.work.connect(user_numbers(&plan, index).0, &stop).await;
+        let sessions = plan.work.connect(user_numbers(&plan, lane, index).0, &stop).await;
         let recorder = Recorder::new(plan.work.scenario.operations.len());
         let start = start_line.wait().await;
         let window = start + plan.warmup..start + plan.warmup + plan.duration;
@@ -246,10 +257,12 @@ fn spawn_thread(
             recorder: Arc::new(Mutex::new(recorder.with_timeline(&window))),
             progress,
             journal: plan.journal.clone(),
-            window,
+            counted: window.start..window.end + lane.overrun(plan.duration),
         };
         let sender = Sender {
             plan,
+            lane,
+            window,
             index,
             start,
             stop,
@@ -265,6 +278,7 @@ fn spawn_thread(
 /// operation once. Otherwise the first request of a rare operation could be a recorded one.
 fn arrivals(
     plan: &OpenLoopPlan,
+    lane: Lane,
     start: Instant,
     index: usize,
 ) -> impl Iterator<Item = (Arrival, Instant, bool)> + use<> {
@@ -272,7 +286,8 @@ fn arrivals(
     let index = index as u64;
     let operations = plan.work.scenario.operations.len() as u64;
     let part = |seed: u64, from: Instant, length: Duration, is_recorded: bool| {
-        plan.schedule(seed, plan.peak.filter(|_| is_recorded), length)
+        let schedule = plan.schedule(seed, plan.peak.filter(|_| is_recorded), length);
+        lane.shift(schedule, plan.operations_per_s(), length)
             .filter(move |arrival| arrival.index % workers == index)
             .map(move |mut arrival| {
                 if !is_recorded && arrival.index < operations {
@@ -295,20 +310,26 @@ pub fn due(plan: &OpenLoopPlan, length: Duration) -> Due {
         })
 }
 
-/// Returns the numbers of the first users of one thread, and of those that it may add.
-fn user_numbers(plan: &OpenLoopPlan, index: usize) -> (StepBy<Range<u64>>, StepBy<Range<u64>>) {
-    let initial = (worker_thread::users_per_thread(plan.users, plan.threads) * plan.threads) as u64;
+/// Returns the numbers of the first users of one thread, and of those that it may add. Sides that take turns divide the
+/// users, so that none finds what another side has left in an account.
+fn user_numbers(plan: &OpenLoopPlan, lane: Lane, index: usize) -> (StepBy<Range<u64>>, StepBy<Range<u64>>) {
+    let threads = plan.threads * lane.sides;
+    let index = index * lane.sides + lane.side;
+    let initial = (worker_thread::users_per_thread(plan.users, threads) * threads) as u64;
     let files = open_files::limit().saturating_sub(FILES_RESERVED);
     let most = if plan.adds_users { files.min(USERS_MAX as u64) } else { 0 };
-    let own = |from: u64, to: u64| (from + index as u64..to).step_by(plan.threads);
+    let own = |from: u64, to: u64| (from + index as u64..to).step_by(threads);
     (own(0, initial), own(initial, most))
 }
 
 /// Sends every `threads`-th arrival; one per thread.
 struct Sender {
     plan: OpenLoopPlan,
+    lane: Lane,
     index: usize,
     start: Instant,
+    /// The recorded time.
+    window: Range<Instant>,
     stop: Stop,
     records: Records,
     /// CPU use at the start of the recorded time.
@@ -333,13 +354,13 @@ impl Sender {
         let mut pacer = cleave_os::system().timer().context(TIMER)?;
         let mut users = Users::start(
             sessions,
-            user_numbers(&self.plan, self.index).1,
+            user_numbers(&self.plan, self.lane, self.index).1,
             &self.plan.work,
             &self.records,
         );
         let mut ready_since = self.start;
-        let window = self.records.window.clone();
-        for (arrival, due, is_recorded) in arrivals(&self.plan, self.start, self.index) {
+        let window = self.window.clone();
+        for (arrival, due, is_recorded) in arrivals(&self.plan, self.lane, self.start, self.index) {
             // Operations of the warm-up can still wait for a user when the recorded time begins.
             if self.usage.is_none() && (is_recorded || Instant::now() >= window.start) {
                 pacer.sleep_until(window.start).await.context(TIMER)?;
@@ -383,7 +404,7 @@ impl Sender {
 
     /// Returns the time from which nothing is sent any more.
     fn last_send(&self) -> Option<Instant> {
-        Some(self.records.window.end + self.plan.drain_max?)
+        Some(self.window.end + self.plan.drain_max?)
     }
 
     fn is_over(&self) -> bool {

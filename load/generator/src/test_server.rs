@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "only tests use it")]
 
+mod sides;
 pub mod traces;
 
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use parking_lot::Mutex;
 
 use bytes::Bytes;
 use cleave_load_model::scenario::Scenario;
-use cleave_protocol::api::experiments::Overlay;
+use cleave_protocol::api::experiments::{Overlay, SIDE_HEADER};
 use cleave_protocol::api::handlers::HandlerStats;
 use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::api::{START_ID_HEADER, SpanCounts};
@@ -28,6 +29,7 @@ use serde_json::json;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::JoinSet;
 
+use sides::FakeSide;
 use traces::{call, trace};
 
 /// The requests that the fake shop answers.
@@ -40,9 +42,9 @@ pub fn shop_scenario() -> Scenario {
 /// Behaviour of the fake server.
 #[derive(Debug, Clone, Default)]
 pub struct Behaviour {
-    /// Delay of every response in the placement `together`.
+    /// Delay of every response without a side, and on a side with the placement `together`.
     pub together: Duration,
-    /// Delay of every response in the placement `apart`.
+    /// Delay of every response on other sides.
     pub apart: Duration,
     /// Index of a request, and the time from then on in which no response is sent.
     pub stall: Option<(u64, Duration)>,
@@ -56,11 +58,11 @@ pub struct Behaviour {
     pub close_every: Option<u64>,
     /// True if the API names another address than that of the shop, as behind a proxy.
     pub is_behind_proxy: bool,
-    /// True if the placement never settles.
+    /// True if no side ever becomes ready.
     pub never_settles: bool,
     /// True if the API has a trace of each request.
     pub has_traces: bool,
-    /// Number of requests after each change of the placement that count as cold starts.
+    /// Number of requests to each side that count as cold starts.
     pub cold_requests: u64,
     /// Names of the deployed handlers.
     pub handlers: Vec<&'static str>,
@@ -96,25 +98,20 @@ pub struct TestServer {
 pub struct State {
     behaviour: Behaviour,
     address: SocketAddr,
-    placement: Mutex<(u64, Placement)>,
+    /// All sides so far. The index is the token.
+    sides: Mutex<Vec<FakeSide>>,
+    overlays: Mutex<Vec<Overlay>>,
     stalled_until: Mutex<Option<Instant>>,
     /// Time from which the shop can serve the next request.
     free_from: Mutex<Instant>,
-    /// Modes of all requested placements, in order.
-    pub puts: Mutex<Vec<Mode>>,
-    /// Whether the policies were on at the start, and after each change.
-    pub policies: Mutex<Vec<bool>>,
     /// Number of shop requests so far.
     pub requests: AtomicU64,
     in_flight: AtomicUsize,
     /// Largest number of concurrent shop requests.
     pub in_flight_max: AtomicUsize,
-    quic_bytes: AtomicU64,
-    requests_in_placement: AtomicU64,
-    cold_starts: AtomicU64,
     started: Instant,
-    /// Start of each shop request on the server's clock, and the mode then. The index is the id of its trace, minus 1.
-    traces: Mutex<Vec<(u64, Mode)>>,
+    /// Start of each shop request on the server's clock, and its side. The index is the id of its trace, minus 1.
+    traces: Mutex<Vec<(u64, Option<usize>)>>,
 }
 
 /// Time of the start on the fake server's clock.
@@ -128,23 +125,13 @@ impl TestServer {
         let state = Arc::new(State {
             behaviour,
             address,
-            placement: Mutex::new((
-                1,
-                Placement {
-                    mode: Mode::Together,
-                    ..Placement::default()
-                },
-            )),
+            sides: Mutex::default(),
+            overlays: Mutex::default(),
             stalled_until: Mutex::new(None),
             free_from: Mutex::new(Instant::now()),
-            puts: Mutex::new(Vec::new()),
-            policies: Mutex::new(vec![true]),
             requests: AtomicU64::new(0),
             in_flight: AtomicUsize::new(0),
             in_flight_max: AtomicUsize::new(0),
-            quic_bytes: AtomicU64::new(0),
-            requests_in_placement: AtomicU64::new(0),
-            cold_starts: AtomicU64::new(0),
             started: Instant::now(),
             traces: Mutex::default(),
         });
@@ -159,10 +146,6 @@ impl TestServer {
 
     pub fn requests(&self) -> u64 {
         self.state.requests.load(Ordering::SeqCst)
-    }
-
-    pub fn puts(&self) -> Vec<Mode> {
-        self.state.puts.lock().clone()
     }
 }
 
@@ -197,31 +180,36 @@ impl State {
         let method = request.method().clone();
         let path = request.uri().path().to_owned();
         if path.starts_with("/api/") {
+            let query = request.uri().query().unwrap_or_default().to_owned();
             if let Some(id) = path
                 .strip_prefix("/api/v1/traces")
                 .filter(|_| self.behaviour.has_traces)
             {
-                let traces = self.traces(id, request.uri().query().unwrap_or_default());
+                let traces = self.traces(id, &query);
                 return Some(text(StatusCode::OK, traces.to_string()));
             }
             let body = request.into_body().collect().await.unwrap().to_bytes();
-            return Some(self.api(&method, &path, &body));
+            return Some(self.api(&method, &path, &query, &body));
         }
         if path.starts_with("/~ingress/traces/") {
             return Some(self.redirect_to_trace());
         }
+        let side = match request.headers().get(SIDE_HEADER) {
+            None => None,
+            Some(token) => match self.pass_to_side(token, request.uri()) {
+                None => return Some(text(StatusCode::GONE, "no such side")),
+                side => side,
+            },
+        };
         let number = self.requests.fetch_add(1, Ordering::SeqCst) + 1;
-        if self.requests_in_placement.fetch_add(1, Ordering::SeqCst) < self.behaviour.cold_requests {
-            self.cold_starts.fetch_add(1, Ordering::SeqCst);
-        }
         let trace_id = {
             let mut traces = self.traces.lock();
-            traces.push((self.now_unix_ms(), self.mode()));
+            traces.push((self.now_unix_ms(), side));
             TraceId(traces.len() as u128)
         };
         let now = self.in_flight.fetch_add(1, Ordering::SeqCst) + 1;
         self.in_flight_max.fetch_max(now, Ordering::SeqCst);
-        self.wait(number).await;
+        self.wait(number, self.mode(side)).await;
         self.in_flight.fetch_sub(1, Ordering::SeqCst);
         let is_nth = |every: Option<u64>| every.is_some_and(|every| number.is_multiple_of(every));
         if is_nth(self.behaviour.close_every) {
@@ -245,13 +233,10 @@ impl State {
         Some(response)
     }
 
-    async fn wait(&self, number: u64) {
-        let delay = match self.mode() {
+    async fn wait(&self, number: u64, mode: Mode) {
+        let delay = match mode {
             Mode::Together => self.behaviour.together,
-            _ => {
-                self.quic_bytes.fetch_add(500, Ordering::SeqCst);
-                self.behaviour.apart
-            }
+            _ => self.behaviour.apart,
         };
         let slow = self
             .behaviour
@@ -290,11 +275,7 @@ impl State {
         response
     }
 
-    fn mode(&self) -> Mode {
-        self.placement.lock().1.mode
-    }
-
-    fn api(&self, method: &Method, path: &str, body: &[u8]) -> Response<Full<Bytes>> {
+    fn api(&self, method: &Method, path: &str, query: &str, body: &[u8]) -> Response<Full<Bytes>> {
         let response = match (method, path) {
             (&Method::GET, "/api/v1/status") => {
                 let ingress = if self.behaviour.is_behind_proxy {
@@ -314,7 +295,7 @@ impl State {
                 json!({ "now_unix_ms": self.now_unix_ms(), "requests": 0, "calls": 0, "edges": [] })
             }
             (&Method::GET, "/api/v1/handlers") if self.behaviour.cold_requests > 0 => {
-                json!({ "items": [self.cold_handler()] })
+                json!({ "items": [cold_handler()] })
             }
             (&Method::GET, "/api/v1/handlers") => json!({ "items": [] }),
             // One message for each request that waits for its response.
@@ -324,30 +305,18 @@ impl State {
                 "done_rate_per_s": 0.0, "tries": 3, "paused": false, "without_consumer": false, "lag": 0,
                 "messages_max": 1_000_000,
             }] }),
-            (&Method::GET, "/api/v1/nodes") => json!({ "items": [self.home()] }),
-            (&Method::GET, "/api/v1/placement") => {
-                let (generation, placement) = self.placement.lock().clone();
-                let settled = !self.behaviour.never_settles;
-                let place = json!({ "desired_node": "home", "state": "serving" });
-                let handlers: BTreeMap<_, _> = self
-                    .behaviour
-                    .handlers
-                    .iter()
-                    .map(|name| (*name, &place))
-                    .collect();
-                json!({
-                    "generation": generation, "actual_generation": generation, "desired": placement,
-                    "actual": placement, "settled": settled, "file": placement, "handlers": handlers,
-                })
-            }
+            (&Method::GET, "/api/v1/nodes") => json!({ "items": [node("home", 0)] }),
+            (&Method::GET, "/api/v1/placement") => self.placement_status(&Placement::default(), true),
             (&Method::POST, "/api/v1/experiments") | (&Method::PATCH, "/api/v1/experiments/1") => {
                 json!({ "id": "1" })
             }
             (&Method::PUT, "/api/v1/experiments/1/overlay") => {
-                json!({ "generation": self.set_overlay(serde_json::from_slice(body).unwrap()) })
+                self.set_overlay(serde_json::from_slice(body).unwrap())
             }
+            (&Method::GET, "/api/v1/experiments/1/sides") => self.list_sides(),
+            (&Method::GET, "/api/v1/experiments/1/figures") => self.figures(query),
             (&Method::DELETE, "/api/v1/experiments/1") => {
-                self.set_overlay(Overlay::default());
+                self.end_sides();
                 json!({ "id": "1", "has_ended": true })
             }
             _ => return text(StatusCode::NOT_FOUND, "{}"),
@@ -355,29 +324,30 @@ impl State {
         text(StatusCode::OK, response.to_string())
     }
 
-    /// Returns the generation of the placement.
-    fn set_overlay(&self, overlay: Overlay) -> u64 {
-        self.policies.lock().push(overlay.policies.unwrap_or(true));
-
-        let mut current = self.placement.lock();
-        if overlay.placement.is_some() || current.1 != Placement::default() {
-            *current = (current.0 + 1, overlay.placement.unwrap_or_default());
-            self.requests_in_placement.store(0, Ordering::SeqCst);
-            self.puts.lock().push(current.1.mode);
-        }
-        current.0
+    fn placement_status(&self, placement: &Placement, settled: bool) -> serde_json::Value {
+        let place = json!({ "desired_node": "home", "state": "serving" });
+        let handlers: BTreeMap<_, _> = self
+            .behaviour
+            .handlers
+            .iter()
+            .map(|name| (*name, &place))
+            .collect();
+        json!({
+            "generation": 1, "actual_generation": 1, "desired": placement, "actual": placement, "settled": settled,
+            "file": placement, "handlers": handlers,
+        })
     }
 
     fn now_unix_ms(&self) -> u64 {
         STARTED_UNIX_MS + self.started.elapsed().as_millis() as u64
     }
 
-    /// Returns one trace, or lists those of a period. Each has one call, whose overhead is 1 µs in `together` and 900 µs
+    /// Returns one trace, or lists those of a side in a period. Each has one call, whose overhead is 1 µs in `together` and 900 µs
     /// otherwise.
     fn traces(&self, id: &str, query: &str) -> serde_json::Value {
         let traces = self.traces.lock();
         let detail = |index: usize| {
-            let (transport, overhead_ns) = match traces[index].1 {
+            let (transport, overhead_ns) = match self.mode(traces[index].1) {
                 Mode::Together => (Transport::Direct, 1_000),
                 _ => (Transport::Quic, 900_000),
             };
@@ -388,40 +358,46 @@ impl State {
         if let Some(id) = id.strip_prefix('/') {
             return json!(detail(id.parse::<TraceId>().unwrap().0 as usize - 1));
         }
-        let number = |name: &str| -> u64 {
-            let mut parts = query.split('&');
-            parts
-                .find_map(|part| part.strip_prefix(name))
-                .unwrap()
-                .parse()
-                .unwrap()
-        };
+        let number = |name: &str| -> u64 { parameter(query, name).unwrap().parse().unwrap() };
+        let side = self.side_of_query(query);
         let found = (0..traces.len())
             .rev()
-            .filter(|index| (number("from=")..number("to=")).contains(&traces[*index].0))
-            .take(number("limit=") as usize)
+            .filter(|index| traces[*index].1 == side)
+            .filter(|index| (number("from")..number("to")).contains(&traces[*index].0))
+            .take(number("limit") as usize)
             .map(|index| detail(index).summary);
         json!({ "items": found.collect::<Vec<_>>() })
     }
+}
 
-    fn cold_handler(&self) -> serde_json::Value {
-        let stats = HandlerStats {
-            instances_cold: self.cold_starts.load(Ordering::SeqCst),
-            ..HandlerStats::default()
-        };
-        json!({
-            "name": "frontend", "state": "serving", "version": "1", "size_bytes": 1, "compile_ms": 1, "http": true,
-            "exports": [], "imports": [], "nodes": [], "figures": stats, "warnings": [],
-        })
-    }
+/// Returns the decoded value of a parameter. It must be ASCII.
+fn parameter(query: &str, name: &str) -> Option<String> {
+    let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+    let value = pairs.find(|(key, _)| *key == name)?.1.replace('+', " ");
 
-    fn home(&self) -> serde_json::Value {
-        let bytes = self.quic_bytes.load(Ordering::SeqCst);
-        json!({
-            "name": "home", "state": "ready", "pid": std::process::id(), "incarnation": 1, "handlers": [],
-            "started_unix_ms": 0, "resident_bytes": 0,
-            "cpu_seconds": cleave_os::process_cpu_seconds(std::process::id()), "api_cpu_seconds": 0.0,
-            "quic_bytes_sent": bytes, "quic_bytes_received": bytes / 2,
-        })
+    let mut parts = value.split('%');
+    let mut decoded = parts.next()?.to_owned();
+    for part in parts {
+        let (code, rest) = part.split_at(2);
+        decoded.push(char::from(u8::from_str_radix(code, 16).unwrap()));
+        decoded.push_str(rest);
     }
+    Some(decoded)
+}
+
+fn cold_handler() -> serde_json::Value {
+    json!({
+        "name": "frontend", "state": "serving", "version": "1", "size_bytes": 1, "compile_ms": 1, "http": true,
+        "exports": [], "imports": [], "nodes": [], "figures": HandlerStats::default(), "warnings": [],
+    })
+}
+
+/// Returns a node that is this process, and has sent so many bytes.
+fn node(name: &str, bytes: u64) -> serde_json::Value {
+    json!({
+        "name": name, "state": "ready", "pid": std::process::id(), "incarnation": 1, "handlers": [],
+        "started_unix_ms": 0, "resident_bytes": 0,
+        "cpu_seconds": cleave_os::process_cpu_seconds(std::process::id()), "api_cpu_seconds": 0.0,
+        "quic_bytes_sent": bytes, "quic_bytes_received": bytes / 2,
+    })
 }

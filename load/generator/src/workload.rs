@@ -12,6 +12,7 @@ use bytes::Bytes;
 use cleave_load_model::scenario::{Scenario, Step, Template, Value};
 use cleave_load_model::schedule::{Arrival, splitmix64};
 use cleave_protocol::TraceId;
+use cleave_protocol::api::experiments::SIDE_HEADER;
 use cleave_protocol::api::load_requests::CALL_TOKEN_HEADER;
 use http::{HeaderValue, Request, Uri};
 
@@ -175,6 +176,10 @@ impl Workload {
         }
         if self.target.transcript.is_some() {
             session.request = Some(request.clone());
+        }
+        // After the transcript, which people read.
+        if let Some(token) = &self.target.side {
+            request.headers_mut().insert(SIDE_HEADER, token.clone());
         }
         self.target.sent.fetch_add(1, Ordering::Relaxed);
         if let Some(call) = &step.grpc {

@@ -1,9 +1,8 @@
 //! Compares several placements of the same handlers under the same load, with a verdict.
 //!
-//! Tries each side, and then runs open-loop blocks in ABBA order, at given rates or at a low one that suits the slowest
-//! side. A block starts when its placement is applied and warm. The rounds end when their answer is precise, or at the
-//! time limit. Without rates or a focus, a first answer is announced early, and capacities and higher loads follow.
-//! A round counts only if nobody has changed the node until its end. All that takes time is behind `Blocks`.
+//! All sides start and warm up once. A trial then chooses a light load, at which they take turns with each operation until
+//! the answer is precise or the time is over. Without rates or a focus, that answer is announced, and capacities and higher
+//! loads follow. These need the machine, so one side works at a time. All that takes time is behind `Blocks`.
 
 mod bare_round_trip;
 mod blocks;
@@ -11,8 +10,9 @@ mod capacities;
 mod caveats;
 mod knee_search;
 mod planning;
+mod precision;
 mod report;
-mod warm_up;
+mod stage;
 
 use std::time::{Duration, Instant};
 
@@ -21,15 +21,13 @@ use cleave_load_generator::open_loop::OpenLoopPlan;
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::Stop;
 use cleave_protocol::HandlerName;
-use cleave_protocol::api::experiments::Overlay;
-use cleave_report::format::significant;
 
 use self::blocks::{Blocks, NodeBlocks};
-use crate::experiments::driver::{Driver, Outcome};
+use crate::experiments::driver::Driver;
 use crate::experiments::run::Options;
 use crate::node::lease::Lease;
 use crate::node::policies::FallbackCounter;
-use crate::node::query_counter::{QueryCounter, QueryCounts};
+use crate::node::query_counter::QueryCounts;
 use crate::node::side::Side;
 use crate::reports::focus::Focus;
 use crate::reports::plan::{ComparisonPlan, Load, Stage};
@@ -37,15 +35,11 @@ use crate::reports::report::Report;
 use crate::reports::report::levels;
 use crate::reports::threshold::Threshold;
 use crate::statistics::knee::Slo;
-use crate::statistics::rounds::{self, Block, ComparisonTiming};
+use crate::statistics::rounds::ComparisonTiming;
 use crate::statistics::totals::PlacementTotals;
 
 /// Time reserved for the last responses, the traces and the report.
-const RESERVE: Duration = Duration::from_secs(4);
-/// Number of rounds in which statements are counted. Each reading waits for a report of every node.
-const COUNTED_ROUNDS: usize = 2;
-/// Number of rounds beyond the plan that make up for those in which the main operation happened to be rare.
-const EXTRA_ROUNDS_MAX: usize = 3;
+const RESERVE: Duration = Duration::from_secs(2);
 /// Time after a block in which late operations are still sent, so that an overloaded placement does not use up the time
 /// of the others.
 const DRAIN_MAX: Duration = Duration::from_secs(2);
@@ -114,25 +108,38 @@ pub async fn run(compare: &Compare, lease: &Lease) -> anyhow::Result<Report> {
         bail!("a comparison needs at least two placements");
     }
     let began = Instant::now();
-    let driver = Driver::new(&compare.options, &lease.stop, &lease.sink).await?;
+    let mut driver = Driver::new(&compare.options, &lease.stop, &lease.sink).await?;
     announce_unused_network(compare, &driver).await?;
-    let blocks = NodeBlocks::new(compare, lease, &driver.api).await?;
-    let mut run = Run::new(compare, driver, blocks);
 
-    // The setup of many users could use up the time limit.
+    // The setup of many users could use up the time limit. Each side has threads, among which they are divided.
     let preparation = began.elapsed();
-    run.driver.set_up().await?;
-    let fallbacks = FallbackCounter::start(run.driver.meter.api(), &[]).await;
-    run.measure(Instant::now() - preparation).await?;
-    run.driver.notes.extend(fallbacks.note(&run.driver.api).await);
-    run.driver.notes.append(&mut run.blocks.placements.notes);
+    let threads = driver.threads * compare.sides.len();
+    driver
+        .work
+        .set_up_threads(compare.options.users, threads, &lease.stop, &lease.sink)
+        .await?;
+    let began = Instant::now() - preparation;
 
-    // If this fails, the end of the lease does it.
-    let _ = lease.set_overlay(&Overlay::default()).await;
+    let blocks = NodeBlocks::start(compare, lease, &mut driver).await?;
+    let apis = blocks.apis();
+    let mut fallbacks = Vec::new();
+    for api in &apis {
+        fallbacks.push(FallbackCounter::start(Some(api), &[]).await);
+    }
+
+    let mut run = Run::new(compare, driver, blocks);
+    run.measure(began).await?;
+    for ((side, api), counter) in compare.sides.iter().zip(&apis).zip(fallbacks) {
+        let note = counter.note(api).await;
+        run.driver
+            .notes
+            .extend(note.map(|note| format!("in {}, {note}", side.name)));
+    }
+
     run.read_calls().await;
     let mut report = run.report();
     // Any program would pay for an emulated network too, and a bare round trip does not pass through it.
-    if !run.blocks.placements.emulates_network() {
+    if !run.blocks.sides.emulates_network() {
         bare_round_trip::add_to(&mut report).await;
     }
     Ok(report)
@@ -165,13 +172,6 @@ fn block_plan(
     }
 }
 
-/// What a block has measured at one load, until its round counts.
-struct Measured {
-    block: Block,
-    load: usize,
-    outcome: Outcome,
-}
-
 /// State of a running comparison.
 struct Run<'c, B> {
     compare: &'c Compare,
@@ -184,8 +184,6 @@ struct Run<'c, B> {
     owes_first_answer: bool,
     /// Index of the operation that changed most in the trial, among those that can get enough samples.
     main_operation: Option<usize>,
-    /// Indexes of the operations that would make each warm-up long, although hardly any block has them.
-    rare_and_slow: Vec<usize>,
     loads: Vec<Load>,
     /// The stages that are planned so far. Those that have ended have the number of rounds that ran.
     stages: Vec<Stage>,
@@ -199,7 +197,7 @@ struct Run<'c, B> {
     capacities: Vec<PlacementTotals>,
     /// Totals of each side at each load.
     totals: Vec<Vec<PlacementTotals>>,
-    /// Statements and requests in the blocks of each side.
+    /// Statements and requests of each side in the first stage.
     queries: Vec<QueryCounts>,
 }
 
@@ -214,7 +212,6 @@ impl<'c, B: Blocks> Run<'c, B> {
             focus: compare.focus.clone(),
             owes_first_answer: compare.has_first_answer(),
             main_operation: None,
-            rare_and_slow: Vec::new(),
             loads: Vec::new(),
             stages: Vec::new(),
             held: vec![f64::INFINITY; sides],
@@ -248,14 +245,22 @@ impl<'c, B: Blocks> Run<'c, B> {
             (Some(plan), _) => self.adopt(plan),
             (None, Some(slo)) => {
                 let loads = self.bracket_knees(slo).await?;
-                self.plan_long_blocks(loads, end).await;
+                self.plan_blocks(loads, end);
             }
-            (None, None) => self.plan_for_main_operation(end).await?,
+            (None, None) => return self.measure_rates(end).await,
         }
         for stage in 0..self.stages.len() {
             self.run_stage(stage, end).await?;
         }
         Ok(())
+    }
+
+    /// Measures the latency at the given rates, or at one that suits the sides.
+    async fn measure_rates(&mut self, end: Instant) -> anyhow::Result<()> {
+        let first_end = self.plan_for_main_operation(end).await?;
+        self.run_stage(0, first_end).await?;
+        self.go_on_with(levels::for_rates(&self.compare.rates_per_s), end)
+            .await
     }
 
     /// Measures and announces the latency at a low rate. Then measures the capacities, and the latency at shares of the
@@ -266,127 +271,22 @@ impl<'c, B: Blocks> Run<'c, B> {
         if self.driver.stop.is_stopped() {
             return Ok(());
         }
+        if self.owes_first_answer {
+            self.announce_answer();
+        }
 
-        let mut loads = levels::for_capacity(self.measure_capacities().await?);
-        loads.retain(|load| load.rate_per_s > self.loads[0].rate_per_s);
+        let loads = levels::for_capacity(self.measure_capacities().await?);
+        self.go_on_with(loads, end).await
+    }
+
+    /// Measures those of the loads that are higher than the ones so far.
+    async fn go_on_with(&mut self, mut loads: Vec<Load>, end: Instant) -> anyhow::Result<()> {
+        loads.retain(|load| self.loads.iter().all(|known| load.rate_per_s > known.rate_per_s));
         if !loads.is_empty() && !self.driver.stop.is_stopped() {
-            self.plan_long_blocks(loads, end).await;
+            self.plan_blocks(loads, end);
             self.run_stage(1, end).await?;
         }
         Ok(())
-    }
-
-    /// Runs the rounds of a stage until the answer is precise or the time is over.
-    async fn run_stage(&mut self, index: usize, end: Instant) -> anyhow::Result<()> {
-        let stage = self.stages[index].clone();
-        let sides = self.compare.sides.len();
-        let look_rounds = self.compare.timing.look_rounds;
-        let is_repeated = self.compare.repeated.is_some();
-        let rounds_max = stage.layout.rounds + if is_repeated { 0 } else { EXTRA_ROUNDS_MAX };
-
-        let blocks = rounds::order(rounds_max, sides, self.driver.options.seed);
-        for (rounds, blocks) in (1..).zip(blocks.chunks(sides)) {
-            let round_began = self.blocks.now();
-            if !self.run_round(blocks, &stage).await? {
-                return Ok(());
-            }
-
-            let now = self.blocks.now();
-            let is_over = rounds >= stage.layout.rounds || now + (now - round_began) > end;
-            let is_look = rounds % self.compare.timing.rounds_per_look(stage.layout) == 0;
-            if self.owes_first_answer && rounds >= look_rounds && (is_look || is_over) {
-                self.owes_first_answer = !self.announce_answer(is_over || self.is_precise());
-            }
-
-            let may_end = !is_repeated && rounds >= look_rounds && (index > 0 || self.has_enough_samples());
-            if rounds == rounds_max || (may_end && (is_over || (is_look && self.is_precise()))) {
-                self.stages[index].layout.rounds = rounds;
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    /// Runs one block of each side. Returns false if the comparison must end.
-    async fn run_round(&mut self, blocks: &[Block], stage: &Stage) -> anyhow::Result<bool> {
-        let queries = self.queries.clone();
-        let mut round = Vec::new();
-        for block in blocks {
-            if !self.run_block(*block, stage, &mut round).await? {
-                break;
-            }
-        }
-
-        if !self.blocks.is_undisturbed().await {
-            self.queries = queries;
-            return Ok(false);
-        }
-        for Measured { block, load, outcome } in round {
-            self.totals[load][block.side].add_block(&outcome, block.round);
-        }
-        Ok(!self.driver.stop.is_stopped())
-    }
-
-    /// Runs one block at every load of a stage. Returns false if the comparison must end.
-    async fn run_block(
-        &mut self,
-        block: Block,
-        stage: &Stage,
-        round: &mut Vec<Measured>,
-    ) -> anyhow::Result<bool> {
-        let seed = self.driver.options.seed;
-        let order = rounds::load_order(stage.loads.len(), seed, block.round).into_iter();
-        let measured: Vec<usize> = order
-            .map(|position| stage.loads.start + position)
-            .filter(|load| levels::is_measured(&self.loads[*load], self.held[block.side]))
-            .collect();
-        let highest = measured.iter().max().map(|load| self.loads[*load].rate_per_s);
-        if !self.apply_side(block.side, highest).await? {
-            return Ok(false);
-        }
-
-        // The warm-up has another mix, so its statements must not count.
-        let is_counted = stage.loads.start == 0 && block.round < COUNTED_ROUNDS;
-        let mut counter = QueryCounter::start(self.driver.meter.api().filter(|_| is_counted)).await;
-
-        for load in measured {
-            let rate_per_s = self.loads[load].rate_per_s;
-            let label = format!(
-                "{}, round {} of {}, {}/s",
-                self.compare.sides[block.side].name,
-                block.round + 1,
-                stage.layout.rounds.max(block.round + 1),
-                significant(rate_per_s)
-            );
-            let plan = OpenLoopPlan {
-                seed: rounds::schedule_seed(seed, block.round, load),
-                ..block_plan(
-                    &self.driver,
-                    &label,
-                    rate_per_s,
-                    self.compare.timing.block_warmup,
-                    stage.layout.block,
-                )
-            };
-            let outcome = self.blocks.open_loop(&mut self.driver, &plan).await?;
-            round.push(Measured { block, load, outcome });
-            if self.driver.stop.is_stopped() {
-                break;
-            }
-        }
-        counter
-            .add_to(&self.driver.api, &mut self.queries[block.side])
-            .await;
-        Ok(!self.driver.stop.is_stopped())
-    }
-
-    /// Applies a side and warms it up, for a rate if that is known. Returns false if the stop came first.
-    async fn apply_side(&mut self, side: usize, rate_per_s: Option<f64>) -> anyhow::Result<bool> {
-        let all = 0..self.operations.len();
-        let warmed = Vec::from_iter(all.filter(|operation| !self.rare_and_slow.contains(operation)));
-        self.blocks
-            .prepare(&mut self.driver, side, rate_per_s, &warmed)
-            .await
     }
 }
 

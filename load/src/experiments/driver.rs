@@ -21,6 +21,7 @@ use crate::node::edges;
 use crate::node::machine::Machine;
 use crate::node::query_counter::QueryCounter;
 use crate::node::server_stats::{ServerStats, StatsReader, Traffic};
+use crate::node::sides::Sides;
 use crate::reports::plan::RunPlan;
 use crate::reports::report::{Report, SCHEMA, UNKNOWN_SAMPLING};
 use crate::statistics::bottleneck::Generator;
@@ -118,6 +119,24 @@ impl<'d> Driver<'d> {
         let mode = self.api.placement().await?.actual.mode;
         self.adopt(status);
         Ok(mode.as_str().to_owned())
+    }
+
+    /// Returns a driver that sends to one side and reads its figures. It has the users of this one, and no notes.
+    pub fn of_side(&self, sides: &Sides<'_>, side: usize) -> Self {
+        let mut work = Workload::clone(&self.work);
+        work.target.side = Some(sides.token(side));
+        work.target.sent = Arc::default();
+
+        let api = sides.api(side);
+        Self {
+            work: Arc::new(work),
+            machine: self.machine.clone(),
+            meter: StatsReader::new(api.clone()),
+            api,
+            sampling: self.sampling.clone(),
+            notes: Vec::new(),
+            ..*self
+        }
     }
 
     /// Announces the start of a phase.

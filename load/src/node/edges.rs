@@ -46,9 +46,6 @@ pub async fn read(
     periods: &[TracedPeriod],
     statements: &mut TracedStatements,
 ) -> anyhow::Result<TracedCalls> {
-    if let Some(last) = periods.last() {
-        tokio::time::sleep_until((last.times.end.min(Instant::now()) + STORE_TIME).into()).await;
-    }
     // An empty period costs nothing, and tells the time on the server's clock.
     let server_ms = api.edge_costs(0, 0).await?.now_unix_ms;
     let now = Instant::now();
@@ -56,9 +53,10 @@ pub async fn read(
         let ago = now.saturating_duration_since(at).as_millis();
         server_ms.saturating_sub(ago as u64)
     };
-    let deadline = now + WAIT_MAX;
+    let deadline = now + STORE_TIME + WAIT_MAX;
     let mut requests = Vec::new();
     for period in periods {
+        tokio::time::sleep_until((period.times.end.min(now) + STORE_TIME).into()).await;
         let times = unix_ms(period.times.start)..unix_ms(period.times.end);
         let wanted = READ_MAX.div_ceil(periods.len());
         let mut listed = api.request_traces(&times, usize::MAX, None).await?.items;

@@ -1,7 +1,7 @@
 //! `Lease`: tells a node that an experiment runs, and learns what else happens to the node meanwhile.
 //!
-//! An experiment changes the node only through the overlay of its lease. The node lifts that when the lease ends or
-//! expires, so nothing here restores anything.
+//! An experiment changes only the sides of its lease. The node ends them when the lease ends or expires, so nothing here
+//! restores anything.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::{self, Stop, StopHandle};
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::experiments::{
-    Experiment, ExperimentKind, ExperimentProgress, LEASE_MS, NewExperiment, OutsideChange, Overlay,
+    Experiment, ExperimentKind, ExperimentProgress, LEASE_MS, NewExperiment, OutsideChange, Overlay, Side,
 };
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -21,8 +21,8 @@ use crate::node::api::Api;
 
 /// Time between two renewals. Each also updates the progress that the node shows.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
-/// Timeout of a placement change.
-const PLACE_MAX: Duration = Duration::from_secs(60);
+/// Time limit for the start of a side.
+const START_MAX: Duration = Duration::from_secs(60);
 pub(super) const POLL: Duration = Duration::from_millis(20);
 
 /// A running experiment.
@@ -136,45 +136,56 @@ impl Lease {
         self.shared.experiment.lock().changes.clone()
     }
 
-    /// Replaces the overlay, without waiting for its placement. Returns the generation of that, or `None` if the lease
-    /// has ended.
-    pub async fn set_overlay(&self, overlay: &Overlay) -> anyhow::Result<Option<u64>> {
-        let endpoint = endpoints::SET_OVERLAY.at(self.shared.id());
+    /// Returns the name by which the node knows the experiment.
+    pub(super) fn id(&self) -> String {
+        self.shared.id()
+    }
+
+    /// Starts or changes a side, without waiting for its processes. Returns `None` if the lease has ended.
+    pub async fn set_overlay(&self, overlay: &Overlay) -> anyhow::Result<Option<Side>> {
+        let endpoint = endpoints::SET_OVERLAY.at(self.id());
         match self.shared.api.client.send(&endpoint, overlay).await {
-            Ok(accepted) => Ok(Some(accepted.generation)),
+            Ok(side) => Ok(Some(side)),
             Err(error) if self.is_undisturbed().await => Err(error.into()),
             Err(_) => Ok(None),
         }
     }
 
-    /// Replaces the overlay, and waits until every handler runs in its place. Returns false if the stop came first.
+    /// Starts or changes a side, and waits until it serves. Returns false if the stop came first.
     pub async fn apply(&self, overlay: &Overlay) -> anyhow::Result<bool> {
-        let deadline = Instant::now() + PLACE_MAX;
-        let Some(generation) = self.set_overlay(overlay).await? else {
-            return Ok(false);
-        };
+        Ok(self.set_overlay(overlay).await?.is_some() && self.wait_for_side(&overlay.side).await?.is_some())
+    }
 
+    /// Waits until every handler of a side serves. Returns `None` if the stop came first.
+    pub(super) async fn wait_for_side(&self, name: &str) -> anyhow::Result<Option<Side>> {
+        let deadline = Instant::now() + START_MAX;
         while !self.stop.is_stopped() {
-            let status = match self.shared.api.placement().await {
-                Ok(status) => status,
+            let listed = self.shared.api.fetch(&endpoints::SIDES.at(self.id())).await;
+            let found = listed.and_then(|sides| {
+                let side = sides.items.into_iter().find(|side| side.name == name);
+                side.with_context(|| format!("find the side `{name}` on the node"))
+            });
+            let side = match found {
+                Ok(side) => side,
                 Err(error) if self.is_undisturbed().await => return Err(error),
                 Err(_) => break,
             };
-            if status.settled && status.actual_generation >= generation {
-                return Ok(true);
+
+            if side.placement.settled {
+                return Ok(Some(side));
+            }
+            if let Some(reason) = side.placement.error {
+                bail!("`{name}` cannot start: {reason}");
             }
             if Instant::now() >= deadline {
-                let reason = status
-                    .error
-                    .unwrap_or_else(|| "see `cleave handler ls`".to_owned());
                 bail!(
-                    "the placement is not applied after {}: {reason}",
-                    humantime::format_duration(PLACE_MAX)
+                    "`{name}` has not started after {}; see `cleave handler ls` and `cleave logs`",
+                    humantime::format_duration(START_MAX)
                 );
             }
             tokio::time::sleep(POLL).await;
         }
-        Ok(false)
+        Ok(None)
     }
 
     async fn end(&self) {

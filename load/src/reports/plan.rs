@@ -58,7 +58,7 @@ pub struct RunPlan {
 pub enum Measurement {
     /// One placement, as it is.
     Single(SinglePlan),
-    /// Several placements in alternating blocks.
+    /// Several placements under the same load.
     Comparison(ComparisonPlan),
     /// Sides, or the placement as it is, with a load peak.
     Peak(PeakPlan),
@@ -151,12 +151,15 @@ pub struct ComparisonPlan {
     pub rounds: usize,
     /// Recorded time of a block at each load.
     pub block_ns: u64,
+    /// True if the sides take turns with each operation at the first load. Otherwise each has blocks of its own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub takes_turns: bool,
     /// If set, `rounds` and `block_ns` are those of the first load, and the other loads are measured after it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub higher_loads: Option<HigherLoadsPlan>,
-    /// Shortest warm-up after a placement change.
+    /// Shortest warm-up before the first round.
     pub switch_warmup_ns: u64,
-    /// Warm-up after a change of the load.
+    /// Warm-up of a block that a side has alone.
     pub block_warmup_ns: u64,
     /// Faults that follow the rounds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -182,19 +185,24 @@ pub(crate) struct Stage {
 impl ComparisonPlan {
     /// Returns the stages in the order in which they run.
     pub(crate) fn stages(&self) -> Vec<Stage> {
-        let stage = |loads, rounds, block_ns| Stage {
+        let stage = |loads, rounds, block_ns, takes_turns| Stage {
             loads,
             layout: RoundPlan {
                 rounds,
-                looks: 1,
+                takes_turns,
                 block: Duration::from_nanos(block_ns),
             },
         };
         match self.higher_loads {
-            None => vec![stage(0..self.loads.len(), self.rounds, self.block_ns)],
+            None => vec![stage(
+                0..self.loads.len(),
+                self.rounds,
+                self.block_ns,
+                self.takes_turns,
+            )],
             Some(higher) => vec![
-                stage(0..1, self.rounds, self.block_ns),
-                stage(1..self.loads.len(), higher.rounds, higher.block_ns),
+                stage(0..1, self.rounds, self.block_ns, self.takes_turns),
+                stage(1..self.loads.len(), higher.rounds, higher.block_ns, false),
             ],
         }
     }

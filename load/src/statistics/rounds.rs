@@ -1,14 +1,13 @@
 //! The rounds of a comparison: the order and length of their blocks, and their pairing. Pure.
 //!
-//! A round runs every side once with the same schedule. Rounds alternate in direction (ABBA). Slow drift, such as a
-//! machine that warms up, then affects both sides equally.
-//!
-//! A comparison looks at its result up to three times, and ends if that is precise enough. Its
-//! intervals allow for these looks.
+//! A round sends one schedule to every side. At a light load, the sides take turns with each operation, and the comparison
+//! ends after the round that makes its result precise. A heavier load needs the machine alone, so each side gets a block of
+//! the round. Blocks alternate in direction (ABBA), so that slow drift affects all sides equally.
 
 use std::time::Duration;
 
-use cleave_common::statistics::{Difference, LOOKS_MAX, OBSERVATIONS_MIN, Test};
+use cleave_common::statistics::{Difference, OBSERVATIONS_MIN, Test};
+use cleave_load_generator::timeline::SLICES_MAX;
 use cleave_load_model::schedule::splitmix64;
 
 use crate::statistics::distribution::{Distribution, has_quantile};
@@ -18,12 +17,20 @@ use crate::statistics::totals::BlockTotals;
 const CAPACITY_SHARE: f64 = 0.2;
 /// Share of itself within which a difference must be known, so that a comparison ends early.
 pub const PRECISION: f64 = 0.1;
-/// The same for the first answer of a comparison that goes on with capacities and higher loads.
+/// The same for a small difference, as a share of the operation's time.
+pub const PRECISION_OF_TIME: f64 = 0.02;
+/// [`PRECISION`] of the first answer of a comparison that goes on with capacities and higher loads.
 pub const PRECISION_OF_FIRST_ANSWER: f64 = 0.25;
 /// Average number of times that the main operation runs in a block. With fewer, some blocks would have none.
 const BLOCK_SAMPLES_MIN: f64 = 5.0;
-/// Longest block that a comparison chooses beyond its time limit, to get these samples.
-const BLOCK_FOR_SAMPLES_MAX: Duration = Duration::from_secs(10);
+/// Longest block that a comparison chooses beyond its time limit, to get these samples. It also limits a round of turns.
+pub const BLOCK_MAX: Duration = Duration::from_secs(10);
+/// Length of a block in which a backlog can build up. Further time goes into more rounds.
+const BLOCK_USUAL: Duration = Duration::from_secs(2);
+/// Largest number of rounds of blocks.
+const BLOCK_ROUNDS_MAX: usize = 3 * OBSERVATIONS_MIN;
+/// Largest number of rounds of turns. The timeline of a report has one slice for each.
+const TURN_ROUNDS_MAX: usize = SLICES_MAX;
 /// Time to start the threads of a block, and to read the usage of the server.
 const BLOCK_START: Duration = Duration::from_millis(60);
 /// Shortest time in which a capacity is measured, or a rate is tried.
@@ -107,8 +114,8 @@ pub(crate) fn compare_quantile(
 pub struct RoundPlan {
     /// Largest number of rounds.
     pub rounds: usize,
-    /// Number of times at which the comparison may end. The last is after all rounds.
-    pub looks: usize,
+    /// True if the sides take turns with each operation. Their blocks are then at the same time.
+    pub takes_turns: bool,
     /// Recorded time of a block at each load, without its warm-up.
     pub block: Duration,
 }
@@ -118,10 +125,9 @@ pub struct RoundPlan {
 pub struct RoundBudget {
     /// Time for all rounds.
     pub left: Duration,
-    /// Time of a round's placement changes, with their warm-ups.
-    pub switches: Duration,
-    /// Number of blocks in a round: one for each side at each load.
+    /// Number of blocks that follow each other in a round: one for each side at each load, or one with turns.
     pub blocks: u32,
+    pub takes_turns: bool,
 }
 
 /// Time settings of a comparison.
@@ -133,16 +139,16 @@ pub struct ComparisonTiming {
     pub capacity: Duration,
     /// Measured time of a rate that the search for a knee tries.
     pub probe: Duration,
-    /// Shortest warm-up of a block that follows a placement change.
-    pub switch_warmup: Duration,
-    /// Warm-up after a change of the load.
+    /// Shortest time for which the sides get the rate of a stage before its first round.
+    pub warmup: Duration,
+    /// Warm-up of a block that a side has alone.
     pub block_warmup: Duration,
-    /// Shortest measured time that is worth a placement change.
+    /// Shortest recorded time of a block.
     pub block_min: Duration,
-    /// Smallest number of rounds before each look.
-    pub look_rounds: usize,
-    /// Largest number of rounds.
-    pub rounds_max: usize,
+    /// Smallest number of rounds.
+    pub rounds_min: usize,
+    /// Recorded time before which no result counts as precise. Its batches must outlast short disturbances.
+    pub measured_min: Duration,
 }
 
 impl Default for ComparisonTiming {
@@ -151,11 +157,11 @@ impl Default for ComparisonTiming {
             capacity_warmup: Duration::from_secs(1),
             capacity: Duration::from_secs(4),
             probe: Duration::from_secs(2),
-            switch_warmup: Duration::from_millis(300),
+            warmup: Duration::from_millis(300),
             block_warmup: Duration::from_millis(100),
-            block_min: Duration::from_millis(600),
-            look_rounds: OBSERVATIONS_MIN,
-            rounds_max: LOOKS_MAX * OBSERVATIONS_MIN,
+            block_min: Duration::from_millis(500),
+            rounds_min: OBSERVATIONS_MIN,
+            measured_min: Duration::from_secs(5),
         }
     }
 }
@@ -174,52 +180,43 @@ impl ComparisonTiming {
         }
     }
 
-    /// Returns the settings for a comparison that is only about medians. Their error comes from the speed of the machine,
-    /// which changes from block to block. So many short rounds are more precise than few long ones.
-    #[must_use]
-    pub fn with_short_rounds(self) -> Self {
-        Self {
-            switch_warmup: self.block_warmup,
-            block_min: self.block_min / 2,
-            rounds_max: 2 * self.rounds_max,
-            ..self
-        }
-    }
-
-    /// Returns the number of rounds from one look of a plan to the next.
-    pub fn rounds_per_look(&self, plan: RoundPlan) -> usize {
-        plan.rounds.div_ceil(plan.looks).max(self.look_rounds)
-    }
-
     /// Returns the time of one round whose blocks record so long.
     pub fn round_time(&self, budget: RoundBudget, block: Duration) -> Duration {
-        budget.switches + (BLOCK_START + self.block_warmup + block) * budget.blocks
+        let warmup = if budget.takes_turns { Duration::ZERO } else { self.block_warmup };
+        (BLOCK_START + warmup + block) * budget.blocks
     }
 
     /// Returns true if the time is enough for an interval of an operation that arrives so often.
     pub fn has_time_for(&self, budget: RoundBudget, operations_per_s: f64) -> bool {
-        let longest = self.longest_block(budget, self.look_rounds).max(self.block_min);
+        let longest = self.longest_block(budget, self.rounds_min).max(self.block_min);
         longest.as_secs_f64() * operations_per_s >= BLOCK_SAMPLES_MIN
     }
 
     /// Returns as many rounds as fit, with blocks that have enough samples of an operation that arrives so often. If
-    /// the time is too short for one look, the plan needs more.
+    /// the time is too short for the smallest number of rounds, the plan needs more.
     pub fn layout(&self, budget: RoundBudget, operations_per_s: f64) -> RoundPlan {
-        let limit = self
-            .longest_block(budget, self.look_rounds)
-            .max(BLOCK_FOR_SAMPLES_MAX);
-        let for_samples =
-            Duration::from_secs_f64(limit.as_secs_f64().min(BLOCK_SAMPLES_MIN / operations_per_s));
-        let block = self
-            .longest_block(budget, self.rounds_max)
-            .max(for_samples)
+        let longest = self.longest_block(budget, self.rounds_min);
+        let (usual, rounds_max) = if budget.takes_turns {
+            (
+                self.longest_block(budget, TURN_ROUNDS_MAX).min(BLOCK_MAX),
+                TURN_ROUNDS_MAX,
+            )
+        } else {
+            let shortest = self.longest_block(budget, BLOCK_ROUNDS_MAX);
+            (shortest.max(BLOCK_USUAL.min(longest)), BLOCK_ROUNDS_MAX)
+        };
+        let for_samples = longest
+            .max(BLOCK_MAX)
+            .as_secs_f64()
+            .min(BLOCK_SAMPLES_MIN / operations_per_s);
+        let block = usual
+            .max(Duration::from_secs_f64(for_samples))
             .max(self.block_min);
 
         let fitting = budget.left.as_nanos() / self.round_time(budget, block).as_nanos();
-        let rounds = (fitting as usize).clamp(self.look_rounds, self.rounds_max);
         RoundPlan {
-            rounds,
-            looks: rounds.div_ceil(self.look_rounds).min(LOOKS_MAX),
+            rounds: (fitting as usize).min(rounds_max).max(self.rounds_min),
+            takes_turns: budget.takes_turns,
             block,
         }
     }
@@ -275,23 +272,31 @@ mod tests {
         }
     }
 
-    fn budget(seconds: u64) -> RoundBudget {
+    fn budget(seconds: u64, takes_turns: bool) -> RoundBudget {
         RoundBudget {
             left: Duration::from_secs(seconds),
-            switches: Duration::from_millis(1_480),
-            blocks: 2,
+            blocks: if takes_turns { 1 } else { 2 },
+            takes_turns,
         }
     }
 
     #[test]
     fn layout_fits_the_time_limit() {
-        // A round with the shortest blocks takes 3 s.
         let timing = ComparisonTiming::default();
-        for (seconds, rounds, looks) in [(18, 6, 1), (30, 10, 2), (42, 14, 3), (900, 18, 3)] {
-            let found = timing.layout(budget(seconds), 50.0);
-            assert_eq!((found.rounds, found.looks), (rounds, looks), "{seconds} s");
-            let spent = timing.round_time(budget(seconds), found.block) * rounds as u32;
-            assert_eq!(spent, Duration::from_secs(seconds));
+        for (seconds, takes_turns, rounds, block_ms) in [
+            (18, false, 6, 1_340),
+            (44, false, 10, 2_000),
+            (900, false, 18, 24_840),
+            (14, true, 25, 500),
+            (300, true, 120, 2_440),
+            (9_000, true, 120, 10_000),
+        ] {
+            let found = timing.layout(budget(seconds, takes_turns), 50.0);
+            assert_eq!(
+                (found.rounds, found.block.as_millis()),
+                (rounds, block_ms),
+                "{seconds} s"
+            );
         }
     }
 
@@ -299,18 +304,19 @@ mod tests {
     fn samples_come_before_rounds_and_before_the_time_limit() {
         let timing = ComparisonTiming::default();
         for (seconds, per_s, rounds, block_ms, has_time) in [
-            (42, 2.5, 7, 2_000, true),
-            (42, 1.0, 6, 5_000, false),
-            (42, 1e-30, 6, 10_000, false),
-            (1, 50.0, 6, 600, true),
+            (20, 2.5, 9, 2_000, true),
+            (20, 1.0, 6, 5_000, false),
+            (20, 1e-30, 6, 10_000, false),
+            (1, 50.0, 6, 500, true),
         ] {
-            let found = timing.layout(budget(seconds), per_s);
+            let budget = budget(seconds, true);
+            let found = timing.layout(budget, per_s);
             assert_eq!(
                 (found.rounds, found.block.as_millis()),
                 (rounds, block_ms),
                 "{per_s}"
             );
-            assert_eq!(timing.has_time_for(budget(seconds), per_s), has_time, "{per_s}");
+            assert_eq!(timing.has_time_for(budget, per_s), has_time, "{per_s}");
         }
     }
 }

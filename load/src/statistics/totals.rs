@@ -3,8 +3,10 @@
 use std::ops::Add;
 
 use cleave_load_generator::capacity::CapacityOutcome;
+use cleave_load_generator::client::Failure;
+use cleave_load_generator::journal::Attempt;
 use cleave_load_generator::open_loop::{Due, OpenLoopOutcome, PARTS};
-use cleave_load_generator::recorder::Recorder;
+use cleave_load_generator::recorder::{Recorder, nanos};
 use cleave_load_generator::worker_thread::BUSY_SHARE;
 use cleave_os::MachineTime;
 use serde::{Deserialize, Serialize};
@@ -57,6 +59,9 @@ pub struct PlacementTotals {
     pub other_machines: usize,
     /// Blocks in the order in which they ran.
     pub blocks: Vec<BlockTotals>,
+    /// The operations that the sides have served in turns, in the order of their arrival. An index names the same one on
+    /// every side.
+    pub turns: Vec<Turn>,
     /// Latency over time of all blocks, also of one that was stopped early.
     pub timelines: Vec<BlockTimeline>,
     /// Variation within the last block.
@@ -69,6 +74,15 @@ pub struct PlacementTotals {
     pub statements: TracedStatements,
     /// Numbers of statements and requests, at all loads and in warm-ups.
     pub queries: QueryCounts,
+}
+
+/// One operation on one side.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Turn {
+    /// Index of the operation in the scenario.
+    pub operation: usize,
+    /// Time from its intended start to its last response. Failed operations have none, except after timeouts.
+    pub duration_ns: Option<u64>,
 }
 
 /// Metrics of consecutive parts of a run. Parts without a value are missing.
@@ -254,6 +268,17 @@ impl PlacementTotals {
             self.blocks.push(BlockTotals::new(round, recorder, cpu));
         }
     }
+
+    /// Adds the operations of a round that every side has served.
+    pub fn add_turns(&mut self, attempts: &[Attempt]) {
+        self.turns.extend(attempts.iter().map(|attempt| {
+            let is_timed = matches!(attempt.failure, None | Some(Failure::Timeout));
+            Turn {
+                operation: attempt.operation,
+                duration_ns: is_timed.then(|| nanos(attempt.ended.saturating_duration_since(attempt.began))),
+            }
+        }));
+    }
 }
 
 impl BlockTotals {
@@ -289,5 +314,14 @@ pub fn pairs<'t>(
     base.blocks
         .iter()
         .filter_map(|block| Some((block, of_round(block.round)?)))
+        .collect()
+}
+
+/// Returns the times of (base, other) for each arrival of an operation that has a time on both sides.
+pub fn paired_times(base: &PlacementTotals, other: &PlacementTotals, operation: usize) -> Vec<(u64, u64)> {
+    let turns = base.turns.iter().zip(&other.turns);
+    turns
+        .filter(|(base, _)| base.operation == operation)
+        .filter_map(|(base, other)| base.duration_ns.zip(other.duration_ns))
         .collect()
 }

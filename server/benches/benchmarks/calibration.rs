@@ -136,9 +136,10 @@ fn compare(executor: &Runtime, shop: &Process, block: Duration, seed: u64) -> Re
         focus: None,
         rounds: ROUNDS,
         block_ns: block.as_nanos() as u64,
+        takes_turns: true,
         higher_loads: None,
         faults: None,
-        switch_warmup_ns: timing.switch_warmup.as_nanos() as u64,
+        switch_warmup_ns: timing.warmup.as_nanos() as u64,
         block_warmup_ns: timing.block_warmup.as_nanos() as u64,
     };
     let compare = plan.to_compare(options).expect("a plan without a limit");

@@ -61,8 +61,8 @@ pub struct Records {
     pub recorder: Arc<Mutex<Recorder>>,
     pub progress: Window,
     pub journal: Option<Journal>,
-    /// The recorded time.
-    pub window: Range<Instant>,
+    /// The time in which responses count for the throughput.
+    pub counted: Range<Instant>,
 }
 
 impl Users {
@@ -214,7 +214,7 @@ impl Records {
     /// Adds one completed operation.
     fn add(&self, samples: &[Sample], operation: &Operation) {
         let mut recorder = self.recorder.lock();
-        recorder.window.add(samples, &self.window);
+        recorder.window.add(samples, &self.counted);
         for sample in samples {
             self.progress.record(sample);
             if operation.is_unloaded && sample.outcome.is_ok() {

@@ -1,40 +1,39 @@
 //! `Blocks`: everything in a comparison that takes time. So its plans and verdicts can be tested without a clock.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cleave_load_generator::capacity::CapacityOutcome;
 use cleave_load_generator::client::Failure;
-use cleave_load_generator::open_loop::OpenLoopPlan;
+use cleave_load_generator::journal::{Attempt, Journal};
+use cleave_load_generator::open_loop::{self, OpenLoopPlan, turns};
+use cleave_load_generator::progress::Sink;
+use cleave_load_model::schedule::Arrivals;
 
-use super::Compare;
-use super::warm_up::WarmUp;
+use super::{Compare, block_plan};
 use crate::experiments::driver::{Driver, Outcome};
 use crate::experiments::trial::{Speed, Trial};
+use crate::experiments::warm_up::{self, count_cold_starts};
 use crate::node::api::Api;
 use crate::node::lease::Lease;
-use crate::node::placement::PlacementSwitch;
-use crate::node::server_stats::ServerStats;
+use crate::node::server_stats::{ServerStats, StatsReader};
+use crate::node::sides::Sides;
 
 /// Largest number of users of a trial. Each can leave an instance behind, whose memory would count.
 const TRIAL_USERS_MAX: usize = 16;
+/// Average number of requests in progress from which one instance of a handler can be too few.
+const OVERLAP_MIN: f64 = 0.75;
+/// Shortest pass of a warm-up in which a handler with a slow start gets further instances.
+const SUSTAINED_PASS: Duration = Duration::from_secs(1);
 
-/// Runs blocks on one side at a time.
+/// Sends requests to sides that run. `driver` and `plan` are those of the whole node.
 pub(super) trait Blocks {
     fn now(&self) -> Instant;
 
-    /// Applies a side, and warms up the operations with these indexes. Returns false if the stop came first.
-    async fn prepare(
-        &mut self,
-        driver: &mut Driver<'_>,
-        side: usize,
-        rate_per_s: Option<f64>,
-        operations: &[usize],
-    ) -> anyhow::Result<bool>;
+    /// Returns a client for the figures of each side.
+    fn apis(&self) -> Vec<Api>;
 
-    /// Returns the time that preparing every side once for this rate probably takes.
-    fn preparation_time(&self, rate_per_s: f64) -> Duration;
-
-    /// Times the operations on the prepared side. If none succeeds, returns the last failure, or `None` after a stop.
+    /// Times the operations on a side. If none succeeds, returns the last failure, or `None` after a stop.
     async fn try_side(
         &mut self,
         driver: &Driver<'_>,
@@ -42,13 +41,35 @@ pub(super) trait Blocks {
         wanted_per_s: f64,
     ) -> Result<Speed, Option<Failure>>;
 
-    /// Runs one block on the prepared side.
-    async fn open_loop(&mut self, driver: &mut Driver<'_>, plan: &OpenLoopPlan) -> anyhow::Result<Outcome>;
-
-    /// Measures the capacity of the prepared side.
-    async fn closed_loop(
+    /// Prepares these sides for a rate that they will get at the same time.
+    async fn warm_up(
         &mut self,
         driver: &mut Driver<'_>,
+        sides: &[usize],
+        rate_per_s: f64,
+    ) -> anyhow::Result<()>;
+
+    /// Runs one round in which all sides take turns. Returns the outcome of each, with its operations in the order of
+    /// the schedule.
+    async fn take_turns(
+        &mut self,
+        driver: &Driver<'_>,
+        plan: &OpenLoopPlan,
+    ) -> anyhow::Result<Vec<(Outcome, Vec<Attempt>)>>;
+
+    /// Runs one block on a side, while the others are idle.
+    async fn open_loop(
+        &mut self,
+        driver: &Driver<'_>,
+        side: usize,
+        plan: &OpenLoopPlan,
+    ) -> anyhow::Result<Outcome>;
+
+    /// Measures the capacity of a side, while the others are idle.
+    async fn closed_loop(
+        &mut self,
+        driver: &Driver<'_>,
+        side: usize,
         label: String,
     ) -> anyhow::Result<CapacityOutcome<ServerStats>>;
 
@@ -58,21 +79,82 @@ pub(super) trait Blocks {
 
 /// Blocks on a real node.
 pub(super) struct NodeBlocks<'c> {
-    pub(super) compare: &'c Compare,
+    compare: &'c Compare,
     lease: &'c Lease,
-    pub(super) placements: PlacementSwitch<'c>,
-    /// How each side is warmed up.
-    pub(super) warm_ups: Vec<WarmUp>,
+    pub(super) sides: Sides<'c>,
+    /// Time of an average request on each side, in seconds. 0 while it is unknown.
+    request_seconds: Vec<f64>,
+    /// True for each side whose cold starts did not cease, as with a handler that traps in some of its calls.
+    stays_cold: Vec<bool>,
 }
 
 impl<'c> NodeBlocks<'c> {
-    pub(super) async fn new(compare: &'c Compare, lease: &'c Lease, api: &Api) -> anyhow::Result<Self> {
-        Ok(Self {
+    /// Starts the sides, and warms them up for a light load. A stop ends this early.
+    pub(super) async fn start(
+        compare: &'c Compare,
+        lease: &'c Lease,
+        driver: &mut Driver<'_>,
+    ) -> anyhow::Result<Self> {
+        let count = compare.sides.len();
+        let mut blocks = Self {
             compare,
             lease,
-            placements: PlacementSwitch::new(lease, api, &compare.sides).await?,
-            warm_ups: vec![WarmUp::new(compare); compare.sides.len()],
-        })
+            sides: Sides::new(lease, &driver.api, &compare.sides).await?,
+            request_seconds: vec![0.0; count],
+            stays_cold: vec![false; count],
+        };
+
+        driver.phase(format!("starting {count} sides"));
+        if blocks.sides.start().await? {
+            driver.phase("warming up".to_owned());
+            for side in 0..count {
+                blocks.send_bursts(driver, side, warm_up::USERS).await;
+            }
+        }
+        driver.notes.append(&mut blocks.sides.notes);
+        Ok(blocks)
+    }
+
+    async fn send_bursts(&mut self, driver: &mut Driver<'_>, side: usize, users: usize) {
+        let mut of_side = driver.of_side(&self.sides, side);
+        self.stays_cold[side] = !warm_up::run(&mut of_side, &self.compare.sides[side].name, users).await;
+        driver.notes.append(&mut of_side.notes);
+    }
+
+    /// Returns a plan with the target and the name of a side.
+    fn plan_of(&self, driver: &Driver<'_>, side: usize, plan: &OpenLoopPlan) -> OpenLoopPlan {
+        OpenLoopPlan {
+            work: driver.of_side(&self.sides, side).work,
+            label: format!("{}, {}", self.compare.sides[side].name, plan.label),
+            ..plan.clone()
+        }
+    }
+
+    /// Sends a plan to these sides at once, and waits for all responses.
+    async fn send_unrecorded(
+        &self,
+        driver: &Driver<'_>,
+        sides: &[usize],
+        plan: &OpenLoopPlan,
+    ) -> anyhow::Result<()> {
+        let plans: Vec<OpenLoopPlan> = sides
+            .iter()
+            .map(|side| self.plan_of(driver, *side, plan))
+            .collect();
+        let mut meters: Vec<StatsReader> = sides.iter().map(|_| StatsReader::client_only()).collect();
+        let silent: Sink = Arc::new(|_| {});
+        turns::run(&plans, &mut meters, driver.stop, &silent).await?;
+        Ok(())
+    }
+
+    async fn count_cold_starts(&self, sides: &[usize]) -> u64 {
+        let mut count = 0;
+        for side in sides {
+            count += count_cold_starts(&self.sides.api(*side))
+                .await
+                .unwrap_or_default();
+        }
+        count
     }
 }
 
@@ -81,24 +163,10 @@ impl Blocks for NodeBlocks<'_> {
         Instant::now()
     }
 
-    async fn prepare(
-        &mut self,
-        driver: &mut Driver<'_>,
-        side: usize,
-        rate_per_s: Option<f64>,
-        operations: &[usize],
-    ) -> anyhow::Result<bool> {
-        let is_ready = self.apply_side(driver, side, rate_per_s, operations).await?;
-        // The first list of new nodes makes home measure their memory, which would disturb the block.
-        let _ = driver.api.nodes().await;
-        Ok(is_ready)
-    }
-
-    fn preparation_time(&self, rate_per_s: f64) -> Duration {
-        self.warm_ups
-            .iter()
-            .map(|warm_up| warm_up.expected_time(rate_per_s))
-            .sum()
+    fn apis(&self) -> Vec<Api> {
+        (0..self.compare.sides.len())
+            .map(|side| self.sides.api(side))
+            .collect()
     }
 
     async fn try_side(
@@ -107,26 +175,101 @@ impl Blocks for NodeBlocks<'_> {
         side: usize,
         wanted_per_s: f64,
     ) -> Result<Speed, Option<Failure>> {
-        let mut trial = Trial::new(&driver.work, driver.options.seed);
+        let mut trial = Trial::new(&driver.of_side(&self.sides, side).work, driver.options.seed);
         let trying = trial.speed(wanted_per_s, driver.options.users.min(TRIAL_USERS_MAX));
         let tried = driver.stop.or_stopped(trying).await.ok_or(None)?;
 
         let speed = tried.ok_or(trial.failure)?;
-        self.warm_ups[side].request_seconds = speed.request_seconds;
+        self.request_seconds[side] = speed.request_seconds;
         Ok(speed)
     }
 
-    async fn open_loop(&mut self, driver: &mut Driver<'_>, plan: &OpenLoopPlan) -> anyhow::Result<Outcome> {
-        driver.open_loop(plan).await
+    async fn warm_up(
+        &mut self,
+        driver: &mut Driver<'_>,
+        sides: &[usize],
+        rate_per_s: f64,
+    ) -> anyhow::Result<()> {
+        // A handler with a slow start gets further instances only after a lasting shortage, which no burst causes.
+        let mut short_of_instances = Vec::new();
+        for &side in sides {
+            // Little's law gives the mean number of overlapping requests, which is also their variance.
+            let overlap = rate_per_s * self.request_seconds[side];
+            let users = (overlap + 4.0 * overlap.sqrt()).ceil() as usize;
+            if users > warm_up::USERS && !self.stays_cold[side] {
+                self.send_bursts(driver, side, users).await;
+            }
+            if overlap >= OVERLAP_MIN && !self.stays_cold[side] {
+                short_of_instances.push(side);
+            }
+        }
+
+        let shortest = if short_of_instances.is_empty() { Duration::ZERO } else { SUSTAINED_PASS };
+        let mut length = self.compare.timing.warmup.max(shortest);
+        let deadline = Instant::now() + warm_up::TIME_MAX;
+        while !length.is_zero() && Instant::now() < deadline && !driver.stop.is_stopped() {
+            let before = self.count_cold_starts(&short_of_instances).await;
+            let plan = OpenLoopPlan {
+                arrivals: Arrivals::Constant,
+                seed: !driver.options.seed,
+                ..block_plan(driver, "warm-up", rate_per_s, Duration::ZERO, length)
+            };
+            self.send_unrecorded(driver, sides, &plan).await?;
+
+            if self.count_cold_starts(&short_of_instances).await == before {
+                break;
+            }
+            length = SUSTAINED_PASS;
+        }
+        Ok(())
+    }
+
+    async fn take_turns(
+        &mut self,
+        driver: &Driver<'_>,
+        plan: &OpenLoopPlan,
+    ) -> anyhow::Result<Vec<(Outcome, Vec<Attempt>)>> {
+        let with_journal = |side: usize| OpenLoopPlan {
+            journal: Some(Journal::default()),
+            ..self.plan_of(driver, side, plan)
+        };
+        let plans: Vec<OpenLoopPlan> = (0..self.compare.sides.len()).map(with_journal).collect();
+        let mut meters: Vec<StatsReader> = self.apis().into_iter().map(StatsReader::new).collect();
+        let outcomes = turns::run(&plans, &mut meters, driver.stop, driver.sink).await?;
+
+        let attempts = plans.iter().flat_map(|plan| &plan.journal).map(|journal| {
+            let mut attempts = Vec::new();
+            journal.read_into(&mut attempts);
+            attempts
+        });
+        Ok(outcomes.into_iter().zip(attempts).collect())
+    }
+
+    async fn open_loop(
+        &mut self,
+        driver: &Driver<'_>,
+        side: usize,
+        plan: &OpenLoopPlan,
+    ) -> anyhow::Result<Outcome> {
+        let mut meter = StatsReader::new(self.sides.api(side));
+        open_loop::run(
+            &self.plan_of(driver, side, plan),
+            &mut meter,
+            driver.stop,
+            driver.sink,
+        )
+        .await
     }
 
     async fn closed_loop(
         &mut self,
-        driver: &mut Driver<'_>,
+        driver: &Driver<'_>,
+        side: usize,
         label: String,
     ) -> anyhow::Result<CapacityOutcome<ServerStats>> {
         let Compare { options, timing, .. } = self.compare;
         driver
+            .of_side(&self.sides, side)
             .closed_loop(label, options.seed, timing.capacity_warmup, timing.capacity)
             .await
     }

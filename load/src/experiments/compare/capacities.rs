@@ -12,7 +12,7 @@ impl<B: Blocks> Run<'_, B> {
         let timing = self.compare.timing;
         let sides = 0..self.compare.sides.len();
         for side in sides.clone().chain(sides.rev()) {
-            if !self.apply_side(side, None).await? {
+            if self.driver.stop.is_stopped() {
                 break;
             }
             let name = &self.compare.sides[side].name;
@@ -22,7 +22,7 @@ impl<B: Blocks> Run<'_, B> {
                 plural(options.users as u64, "user", "users")
             ));
             let label = format!("{name}, closed model");
-            let outcome = self.blocks.closed_loop(&mut self.driver, label).await?;
+            let outcome = self.blocks.closed_loop(&self.driver, side, label).await?;
             if !self.blocks.is_undisturbed().await || self.driver.stop.is_stopped() {
                 break;
             }

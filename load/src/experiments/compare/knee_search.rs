@@ -22,15 +22,15 @@ impl<B: Blocks> Run<'_, B> {
         // Only a complete search decides what is measured.
         let mut found = Vec::new();
         for side in 0..self.compare.sides.len() {
-            if !self.apply_side(side, None).await? {
+            if self.driver.stop.is_stopped() {
                 return Ok(levels::for_capacity(smallest));
             }
             let name = &self.compare.sides[side].name;
             self.driver.phase(format!("{name}: highest rate with {slo}"));
             let capacity = self.capacities[side].capacity;
             let mut bracket = Bracket::new(capacity.map_or(0.0, |capacity| capacity.per_s));
-            // The processes have just started.
-            let mut warmup = self.compare.timing.switch_warmup;
+            // The side has been idle while the others worked.
+            let mut warmup = self.compare.timing.warmup;
             while let Some(rate_per_s) = bracket.next() {
                 let holds = self.holds(side, rate_per_s, warmup, slo).await?;
                 warmup = self.compare.timing.block_warmup;
@@ -49,7 +49,7 @@ impl<B: Blocks> Run<'_, B> {
         Ok(levels::for_knees(&self.held))
     }
 
-    /// Returns true if the active side meets the limit at a rate, in a short measurement. A failed rate limits the knee, so
+    /// Returns true if a side meets the limit at a rate, in a short measurement. A failed rate limits the knee, so
     /// it is measured twice as long.
     async fn holds(
         &mut self,
@@ -61,17 +61,14 @@ impl<B: Blocks> Run<'_, B> {
         let options = self.driver.options;
         let timing = self.compare.timing;
         let name = &self.compare.sides[side].name;
-        let label = format!(
-            "{name}, {slo} at {}/s",
-            cleave_report::format::significant(rate_per_s)
-        );
+        let label = format!("{slo} at {}/s", cleave_report::format::significant(rate_per_s));
         let mut totals = PlacementTotals::new(name, options.scenario.operations.len());
         for (round, warmup) in [warmup, timing.block_warmup].into_iter().enumerate() {
             let plan = OpenLoopPlan {
                 seed: rounds::schedule_seed(options.seed, round, rate_per_s as usize),
                 ..block_plan(&self.driver, &label, rate_per_s, warmup, timing.probe)
             };
-            let outcome = self.blocks.open_loop(&mut self.driver, &plan).await?;
+            let outcome = self.blocks.open_loop(&self.driver, side, &plan).await?;
             totals.add_block(&outcome, round);
             if slo.is_met(&totals) {
                 return Ok(true);

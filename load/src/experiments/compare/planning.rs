@@ -9,18 +9,22 @@ use cleave_load_generator::progress::Event;
 use cleave_load_generator::workload::Workload;
 use cleave_report::format;
 
+use super::Run;
 use super::blocks::Blocks;
-use super::{COUNTED_ROUNDS, Run};
 use crate::experiments::trial::{Speed, usual_rate};
-use crate::node::query_counter::QueryCounter;
 use crate::reports::plan::{ComparisonPlan, Load, Stage};
 use crate::reports::report::{Comparison, levels};
-use crate::statistics::rounds::{ComparisonTiming, RoundBudget, RoundPlan};
+use crate::statistics::rounds::{BLOCK_MAX, ComparisonTiming, RoundBudget, RoundPlan};
 
 /// Highest rate that a comparison chooses. A higher one would give more samples, but their waiting varies more.
 const RATE_MAX: f64 = 50.0;
-/// Largest share of the slowest side's throughput that a chosen rate uses. So requests seldom wait for each other.
+/// Highest rate at which sides take turns. Each turn is kept until the report.
+const TURNS_RATE_MAX: f64 = 1_000.0;
+/// Largest sum of the shares of their throughputs that sides use at the same time. So requests seldom wait for each other.
 const UTILIZATION_MAX: f64 = 0.25;
+/// Shortest round of turns, in times of an average operation. It waits for its last response, and must not look like a
+/// backlog for that.
+const ROUND_OPERATIONS_MIN: f64 = 2.0;
 
 impl<B: Blocks> Run<'_, B> {
     /// Takes loads and rounds from an earlier comparison.
@@ -33,28 +37,21 @@ impl<B: Blocks> Run<'_, B> {
         self.totals = vec![self.capacities.clone(); self.loads.len()];
     }
 
-    /// Tries each side, and plans a stage whose blocks have enough samples of the operation that matters most.
-    pub(super) async fn plan_for_main_operation(&mut self, end: Instant) -> anyhow::Result<()> {
-        let given = &self.compare.rates_per_s;
-        let rate_max = given.is_empty().then_some(RATE_MAX);
-        let speeds = self.try_sides(rate_max).await?;
-        let chosen = |speeds: &[Speed]| {
-            let limits = speeds.iter().map(|speed| speed.per_s * UTILIZATION_MAX);
-            rate_max.map_or_else(
-                || given.clone(),
-                |most| vec![usual_rate(limits.fold(most, f64::min))],
-            )
-        };
-        let mut loads = levels::for_rates(&chosen(&speeds));
+    /// Tries each side, and plans a first stage with enough samples of the operation that matters most. Returns the end of
+    /// that stage. If it takes turns, it leaves higher rates and their share of the time to a second one.
+    pub(super) async fn plan_for_main_operation(&mut self, end: Instant) -> anyhow::Result<Instant> {
+        let given = levels::for_rates(&self.compare.rates_per_s);
+        let mut speeds = self.try_sides(given.first().map(|load| load.rate_per_s)).await?;
+        let (mut loads, mut budget) = self.first_stage(&given, &speeds, end);
 
         let timing = self.compare.timing;
-        let budget = self.round_budget(&loads, end).await;
         let mut candidates = self.by_change(&speeds);
         if let Some(&first) = candidates.first()
             && !timing.has_time_for(budget, self.arrivals_per_s(first, &loads))
-            && let Some(speeds) = self.concentrate_on(first, &speeds)
+            && let Some(concentrated) = self.concentrate_on(first, &speeds)
         {
-            loads = levels::for_rates(&chosen(&speeds));
+            speeds = concentrated;
+            (loads, budget) = self.first_stage(&given, &speeds, end);
             candidates.truncate(1);
         }
 
@@ -64,6 +61,7 @@ impl<B: Blocks> Run<'_, B> {
             !self.compare.has_first_answer() && timing.has_time_for(budget, per_s(operation))
         });
         let pacing = affordable.or_else(|| candidates.iter().max_by(|a, b| per_s(a).total_cmp(&per_s(b))));
+        let timing = if budget.takes_turns { self.timing_of_turns(&speeds) } else { timing };
         let layout = timing.layout(budget, pacing.map_or(f64::INFINITY, per_s));
 
         let samples =
@@ -71,40 +69,67 @@ impl<B: Blocks> Run<'_, B> {
         let main = candidates
             .iter()
             .find(|operation| samples(operation) >= Comparison::OPERATIONS_MIN as f64);
-        let is_rare_and_slow = |operation: &usize| {
-            let mut times = speeds.iter().filter_map(|speed| speed.operations[*operation]);
-            samples(operation) < 1.0 && times.any(|time| time > layout.block)
-        };
-        self.rare_and_slow = (0..self.operations.len()).filter(is_rare_and_slow).collect();
         self.main_operation = main.copied();
         self.add_stage(loads, layout, budget);
-        Ok(())
+        Ok(self.blocks.now() + budget.left)
     }
 
-    /// Plans a stage with few rounds and long blocks, because high loads need a precise tail.
-    pub(super) async fn plan_long_blocks(&mut self, loads: Vec<Load>, end: Instant) {
-        let timing = ComparisonTiming {
-            rounds_max: self.compare.timing.look_rounds,
-            ..self.compare.timing
+    /// Returns the loads of the first stage, and its time. Sides take turns if they hardly disturb each other.
+    fn first_stage(&self, given: &[Load], speeds: &[Speed], end: Instant) -> (Vec<Load>, RoundBudget) {
+        let seconds_per_request: f64 = speeds.iter().map(|speed| speed.per_s.recip()).sum();
+        let light_per_s = UTILIZATION_MAX / seconds_per_request;
+        let loads = match given.first() {
+            None => levels::for_rates(&[usual_rate(light_per_s.min(RATE_MAX))]),
+            Some(lowest) if lowest.rate_per_s <= light_per_s.min(TURNS_RATE_MAX) => vec![*lowest],
+            Some(_) => return (given.to_vec(), self.budget_of_blocks(given, end)),
         };
-        let budget = self.round_budget(&loads, end).await;
-        self.add_stage(loads, timing.layout(budget, f64::INFINITY), budget);
+
+        let budget = RoundBudget {
+            left: end.saturating_duration_since(self.blocks.now()) / given.len().max(1) as u32,
+            blocks: 1,
+            takes_turns: true,
+        };
+        (loads, budget)
     }
 
-    /// Applies each side once, and returns the speeds of those that answered. `rate_max` is the highest rate that may
-    /// be chosen, unless rates are given.
-    async fn try_sides(&mut self, rate_max: Option<f64>) -> anyhow::Result<Vec<Speed>> {
-        let wanted_per_s = rate_max.unwrap_or_default() / UTILIZATION_MAX;
+    /// Returns the timing with rounds that outlast the operations of the slowest side.
+    fn timing_of_turns(&self, speeds: &[Speed]) -> ComparisonTiming {
+        let request_seconds = speeds
+            .iter()
+            .map(|speed| speed.request_seconds)
+            .fold(0.0, f64::max);
+        let seconds = ROUND_OPERATIONS_MIN * request_seconds * self.driver.work.scenario.mean_steps();
+        let timing = self.compare.timing;
+        ComparisonTiming {
+            block_min: timing
+                .block_min
+                .max(Duration::from_secs_f64(seconds).min(BLOCK_MAX)),
+            ..timing
+        }
+    }
+
+    /// Plans a stage in which one side works at a time.
+    pub(super) fn plan_blocks(&mut self, loads: Vec<Load>, end: Instant) {
+        let budget = self.budget_of_blocks(&loads, end);
+        self.add_stage(loads, self.compare.timing.layout(budget, f64::INFINITY), budget);
+    }
+
+    /// Returns the speeds of the sides that answer. `given_per_s` is the lowest rate that the user has chosen.
+    async fn try_sides(&mut self, given_per_s: Option<f64>) -> anyhow::Result<Vec<Speed>> {
+        // A faster side than this would change nothing.
+        let rate_per_s = Some(given_per_s.unwrap_or(RATE_MAX)).filter(|rate| *rate <= TURNS_RATE_MAX);
+        let wanted_per_s = rate_per_s.unwrap_or_default() * self.compare.sides.len() as f64 / UTILIZATION_MAX;
+
         let mut speeds = Vec::new();
         for (index, side) in self.compare.sides.iter().enumerate() {
-            self.driver.phase(format!("trying {}", side.name));
-            if !self.apply_side(index, None).await? {
+            if self.driver.stop.is_stopped() {
                 break;
             }
+            self.driver.phase(format!("trying {}", side.name));
 
             match self.blocks.try_side(&self.driver, index, wanted_per_s).await {
                 Ok(speed) => speeds.push(speed),
-                Err(Some(failure)) if rate_max.is_some() => bail!(
+                Err(Some(failure)) if given_per_s.is_none() => bail!(
                     "no operation succeeded in `{}`: {failure}; `cleave load --once` shows the requests and responses",
                     side.name
                 ),
@@ -156,38 +181,26 @@ impl<B: Blocks> Run<'_, B> {
             .arrivals_per_s(operation, loads[0].rate_per_s)
     }
 
-    async fn round_budget(&self, loads: &[Load], end: Instant) -> RoundBudget {
-        let highest = loads.last().map_or(0.0, |load| load.rate_per_s);
-        let sides = self.compare.sides.len();
-        // Of the two readings around a block, each waits for half of a report interval on average.
-        let counted_blocks = if self.stages.is_empty() { COUNTED_ROUNDS * sides } else { 0 };
-        let counting = match self.driver.meter.api() {
-            Some(api) => QueryCounter::reading_time(api).await * counted_blocks as u32,
-            None => Duration::ZERO,
-        };
+    fn budget_of_blocks(&self, loads: &[Load], end: Instant) -> RoundBudget {
         RoundBudget {
-            left: end.saturating_duration_since(self.blocks.now() + counting),
-            switches: self.blocks.preparation_time(highest),
-            blocks: (sides * loads.len()) as u32,
+            left: end.saturating_duration_since(self.blocks.now()),
+            blocks: (self.compare.sides.len() * loads.len()) as u32,
+            takes_turns: false,
         }
     }
 
     /// Appends a stage, and says how long it will take.
     fn add_stage(&mut self, loads: Vec<Load>, layout: RoundPlan, budget: RoundBudget) {
-        let timing = self.compare.timing;
-        let rates = format::list(&Vec::from_iter(loads.iter().map(|load| load.rate_per_s)));
-        let [fewest, most] = [timing.rounds_per_look(layout), layout.rounds];
-        let seconds = |rounds: usize| {
-            (timing.round_time(budget, layout.block) * rounds as u32)
-                .as_secs()
-                .to_string()
+        let rates: Vec<f64> = loads.iter().map(|load| load.rate_per_s).collect();
+        let seconds = (self.compare.timing.round_time(budget, layout.block) * layout.rounds as u32).as_secs();
+        let length = if layout.takes_turns {
+            format!("until the result is precise, at most about {seconds} s")
+        } else {
+            format!("{} rounds, about {seconds} s", layout.rounds)
         };
         if !self.driver.stop.is_stopped() {
-            (self.driver.sink)(&Event::Notice(format!(
-                "Measuring at {rates} requests/s: {} rounds, about {} s.",
-                format::range(&fewest.to_string(), &most.to_string()),
-                format::range(&seconds(fewest), &seconds(most))
-            )));
+            let notice = format!("Measuring at {} requests/s: {length}.", format::list(&rates));
+            (self.driver.sink)(&Event::Notice(notice));
         }
 
         let first = self.loads.len();

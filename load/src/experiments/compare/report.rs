@@ -1,4 +1,4 @@
-//! Evaluates the rounds of a comparison: whether its answer is precise, and its report.
+//! Evaluates the rounds of a comparison: its first answer, and its report.
 
 use cleave_common::statistics::Test;
 use cleave_load_generator::progress::Event;
@@ -13,59 +13,23 @@ use crate::node::edges;
 use crate::reports::plan::{ComparisonPlan, HigherLoadsPlan, Load, Measurement, RunPlan, Stage};
 use crate::reports::report::levels::{self, Level};
 use crate::reports::report::{ComparedOperation, Comparison, PlacementResult, Report};
-use crate::statistics::rounds::{PRECISION, PRECISION_OF_FIRST_ANSWER};
+use crate::statistics::rounds::PRECISION_OF_FIRST_ANSWER;
 
 impl<B: Blocks> Run<'_, B> {
-    /// Returns the operations that the answer is about.
-    pub(super) fn asked_operations(&self) -> &[String] {
-        self.focus
-            .as_ref()
-            .map_or(&self.operations, |focus| &focus.operations)
+    /// Gives the first answer early, if each side has a change that is known well enough.
+    pub(super) fn announce_answer_if_known(&mut self, comparisons: &[Comparison]) {
+        if self.owes_first_answer && comparisons.iter().all(has_known_change) {
+            self.announce_answer();
+        }
     }
 
-    /// Returns true if the main operation has run often enough for an interval.
-    pub(super) fn has_enough_samples(&self) -> bool {
-        let Some(main) = self.main_operation else {
-            return true;
-        };
-        let rounds_min = self.compare.timing.look_rounds;
-        self.totals[0].iter().all(|totals| {
-            let counts = || totals.blocks.iter().map(|block| block.operations[main].count());
-            counts().sum::<u64>() >= Comparison::OPERATIONS_MIN
-                && counts().filter(|count| *count > 0).count() >= rounds_min
-        })
-    }
-
-    /// Returns true if further rounds would not improve the headline of any comparison much.
-    pub(super) fn is_precise(&self) -> bool {
-        self.levels()[self.detailed_load()]
-            .comparisons
-            .iter()
-            .all(|comparison| {
-                let ranked = comparison.ranked(|name| self.asked_operations().contains(name));
-                // An open answer could still turn out to be the largest change.
-                let size = |operation: &&&ComparedOperation| {
-                    (operation.metric.other - operation.metric.base).abs() as u64
-                };
-                let leading = [ranked.first(), ranked.iter().max_by_key(size)];
-                leading.iter().all(|operation| {
-                    operation.is_some_and(|operation| operation.metric.is_precise(PRECISION))
-                })
-            })
-    }
-
-    /// Tells the user the largest change that is known well enough. If `is_due`, tells what there is. Returns false if it
-    /// has told nothing.
-    pub(super) fn announce_answer(&self, is_due: bool) -> bool {
-        let is_known = |ComparedOperation { metric, .. }: &ComparedOperation| {
-            metric.verdict.has_winner() && metric.is_precise(PRECISION_OF_FIRST_ANSWER)
-        };
+    /// Tells the user the largest change that is known well enough, or else what there is.
+    pub(super) fn announce_answer(&mut self) {
+        self.owes_first_answer = false;
         let mut report = self.report();
         for comparison in &mut report.comparisons {
-            if comparison.operations.iter().any(is_known) {
-                comparison.operations.retain(is_known);
-            } else if !is_due {
-                return false;
+            if has_known_change(comparison) {
+                comparison.operations.retain(is_known_change);
             }
         }
 
@@ -73,7 +37,6 @@ impl<B: Blocks> Run<'_, B> {
         for notice in report.latency_answers().into_iter().chain([outlook.to_owned()]) {
             (self.driver.sink)(&Event::Notice(notice));
         }
-        true
     }
 
     fn stage_of(&self, load: usize) -> &Stage {
@@ -85,21 +48,14 @@ impl<B: Blocks> Run<'_, B> {
 
     /// Compares the placements at each load, and their operations at the one that the report describes in detail.
     fn levels(&self) -> Vec<Level> {
-        let test = |load: usize, questions: usize| Test {
-            looks: self.stage_of(load).layout.looks,
-            ..Test::new(questions * (self.compare.sides.len() - 1))
-        };
         let loads = self.shared_loads();
         let asked = self.asked_operations().len();
         let mut levels = Vec::from_iter(loads.iter().enumerate().map(|(index, load)| {
             // A later stage changes no earlier answer. The operations are the answer, so the other metrics take no
             // evidence from them.
             let so_far = self.stage_of(index).loads.end.min(loads.len());
-            Level::new(
-                *load,
-                &self.totals[index],
-                test(index, so_far * Comparison::METRICS + asked),
-            )
+            let questions = (so_far * Comparison::METRICS + asked) * (self.compare.sides.len() - 1);
+            Level::new(*load, &self.totals[index], Test::new(questions))
         }));
 
         let detailed = self.detailed_load();
@@ -108,7 +64,7 @@ impl<B: Blocks> Run<'_, B> {
         // The answer of a focus, and a first one, are also given if the run is spoiled, with a warning.
         if !level.limited || self.focus.is_some() || self.compare.has_first_answer() {
             for (comparison, other) in level.comparisons.iter_mut().zip(&totals[1..]) {
-                comparison.compare_operations(&totals[0], other, &self.operations, test(detailed, asked));
+                comparison.compare_operations(&totals[0], other, &self.operations, self.test_of_operations());
             }
         }
         levels
@@ -126,12 +82,13 @@ impl<B: Blocks> Run<'_, B> {
             slo: self.compare.slo.as_ref().map(ToString::to_string),
             rounds: layout.rounds,
             block_ns: nanos(layout.block),
+            takes_turns: layout.takes_turns,
             higher_loads: self.stages.get(1).map(|Stage { layout, .. }| HigherLoadsPlan {
                 rounds: layout.rounds,
                 block_ns: nanos(layout.block),
             }),
             faults: None,
-            switch_warmup_ns: nanos(self.compare.timing.switch_warmup),
+            switch_warmup_ns: nanos(self.compare.timing.warmup),
             block_warmup_ns: nanos(self.compare.timing.block_warmup),
         };
         // The weights can have changed since the start.
@@ -165,9 +122,9 @@ impl<B: Blocks> Run<'_, B> {
         for (totals, queries) in self.totals[load].iter_mut().zip(&mut self.queries) {
             totals.queries = std::mem::take(queries);
         }
-        for totals in &mut self.totals[load] {
+        for (totals, api) in self.totals[load].iter_mut().zip(self.blocks.apis()) {
             match edges::read(
-                &self.driver.api,
+                &api,
                 &self.driver.options.scenario,
                 &totals.periods,
                 &mut totals.statements,
@@ -220,4 +177,12 @@ impl<B: Blocks> Run<'_, B> {
         check_thresholds(&mut report, &options.thresholds);
         report
     }
+}
+
+fn has_known_change(comparison: &Comparison) -> bool {
+    comparison.operations.iter().any(is_known_change)
+}
+
+fn is_known_change(ComparedOperation { metric, .. }: &ComparedOperation) -> bool {
+    metric.verdict.has_winner() && metric.is_precise(PRECISION_OF_FIRST_ANSWER)
 }

@@ -5,25 +5,27 @@ use std::sync::Arc;
 use cleave_common::splitmix64::{mix, to_unit_f64};
 use cleave_load_generator::capacity::CapacityOutcome;
 use cleave_load_generator::client::Failure;
+use cleave_load_generator::journal::Attempt;
 use cleave_load_generator::open_loop;
 use cleave_load_generator::recorder::{Recorder, Sample};
 use cleave_load_generator::stop::{self, StopHandle};
 use cleave_load_generator::test_server::ClosedPort;
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::Arrivals;
-use cleave_protocol::api::load_tests::LoadWarningKind;
 use cleave_protocol::api::placement::Placement;
+use parking_lot::Mutex;
 
 use super::*;
+use crate::experiments::driver::Outcome;
 use crate::experiments::run::USERS;
 use crate::experiments::runs::Store;
 use crate::experiments::runs::diff::Baseline;
 use crate::experiments::trial::Speed;
-use crate::node::server_stats::{ServerStats, Traffic};
+use crate::node::api::Api;
+use crate::node::server_stats::ServerStats;
 use crate::reports::diff::RunDiff;
 use crate::reports::plan::{Measurement, schedule_hash};
 
-const SWITCH: Duration = Duration::from_millis(300);
 /// Number of requests that the node serves at once.
 const CONCURRENCY: f64 = 8.0;
 
@@ -32,18 +34,17 @@ const CONCURRENCY: f64 = 8.0;
 struct World {
     /// Time of a request on each side.
     request_ms: Vec<f64>,
-    /// Largest share by which a block is faster or slower.
+    /// Largest share by which an operation is faster or slower.
     noise: f64,
     /// Number of the first block that a new version makes ten times slower.
     deployment: Option<u64>,
-    /// Requests of other clients in each block.
-    other_requests: u64,
+    /// Gets the progress.
+    events: Arc<Mutex<Vec<Event>>>,
 }
 
 struct SimulatedBlocks {
     world: World,
     now: Instant,
-    side: usize,
     blocks: u64,
     stop: StopHandle,
 }
@@ -53,8 +54,60 @@ impl SimulatedBlocks {
         self.world.deployment.is_some_and(|block| self.blocks >= block)
     }
 
-    fn request_seconds(&self) -> f64 {
-        self.world.request_ms[self.side] / if self.is_deployed() { 1e2 } else { 1e3 }
+    fn request_seconds(&self, side: usize) -> f64 {
+        self.world.request_ms[side] / if self.is_deployed() { 1e2 } else { 1e3 }
+    }
+
+    /// Serves a plan on one side, from now on.
+    fn serve(&mut self, side: usize, plan: &OpenLoopPlan) -> (Outcome, Vec<Attempt>) {
+        self.blocks += 1;
+        let period = self.now + plan.warmup..self.now + plan.warmup + plan.duration;
+        let operations = &plan.work.scenario.operations;
+        let mut recorder = Recorder::new(operations.len());
+        let mut attempts = Vec::new();
+
+        for arrival in plan.schedule(plan.seed, None, plan.duration) {
+            let luck = 1.0 + self.world.noise * (2.0 * to_unit_f64(mix(arrival.draw ^ self.blocks)) - 1.0);
+            let time = Duration::from_secs_f64(self.request_seconds(side) * luck);
+            let began = period.start + Duration::from_nanos(arrival.at_ns);
+            let steps = operations[arrival.operation].steps.len();
+            let sample = |step: u32| Sample {
+                operation: arrival.operation,
+                first: step == 0,
+                intended: began + time * step,
+                sent: began + time * step,
+                end: began + time * (step + 1),
+                retries: 0,
+                has_logged_in: false,
+                status: Some(200),
+                outcome: Ok(()),
+                trace_id: None,
+            };
+            let samples: Vec<Sample> = (0..steps as u32).map(sample).collect();
+            recorder.window.add(&samples, &period);
+            recorder.record_operation(&samples);
+            attempts.push(Attempt {
+                operation: arrival.operation,
+                began,
+                ended: began + time * steps as u32,
+                waited: Duration::ZERO,
+                succeeded: steps,
+                failure: None,
+            });
+        }
+
+        let outcome = Outcome {
+            before: ServerStats::default(),
+            during: Vec::new(),
+            after: ServerStats::default(),
+            recorder,
+            period,
+            seconds: plan.duration.as_secs_f64(),
+            elapsed_seconds: plan.duration.as_secs_f64(),
+            due: open_loop::due(plan, plan.duration),
+            interrupted: false,
+        };
+        (outcome, attempts)
     }
 }
 
@@ -63,24 +116,12 @@ impl Blocks for SimulatedBlocks {
         self.now
     }
 
-    async fn prepare(
-        &mut self,
-        _: &mut Driver<'_>,
-        side: usize,
-        _: Option<f64>,
-        _: &[usize],
-    ) -> anyhow::Result<bool> {
-        self.side = side;
-        self.now += SWITCH;
-        Ok(true)
+    fn apis(&self) -> Vec<Api> {
+        Vec::new()
     }
 
-    fn preparation_time(&self, _: f64) -> Duration {
-        SWITCH * self.world.request_ms.len() as u32
-    }
-
-    async fn try_side(&mut self, driver: &Driver<'_>, _: usize, _: f64) -> Result<Speed, Option<Failure>> {
-        let request_seconds = self.request_seconds();
+    async fn try_side(&mut self, driver: &Driver<'_>, side: usize, _: f64) -> Result<Speed, Option<Failure>> {
+        let request_seconds = self.request_seconds(side);
         let steps = driver
             .work
             .scenario
@@ -97,61 +138,42 @@ impl Blocks for SimulatedBlocks {
         })
     }
 
-    async fn open_loop(&mut self, _: &mut Driver<'_>, plan: &OpenLoopPlan) -> anyhow::Result<Outcome> {
-        self.blocks += 1;
-        let luck = 1.0 + self.world.noise * (2.0 * to_unit_f64(mix(plan.seed ^ self.blocks)) - 1.0);
-        let time = Duration::from_secs_f64(self.request_seconds() * luck);
-        let period = self.now + plan.warmup..self.now + plan.warmup + plan.duration;
-        self.now = period.end;
+    async fn warm_up(&mut self, _: &mut Driver<'_>, _: &[usize], _: f64) -> anyhow::Result<()> {
+        self.now += ComparisonTiming::default().warmup;
+        Ok(())
+    }
 
-        let operations = &plan.work.scenario.operations;
-        let mut recorder = Recorder::new(operations.len());
-        for arrival in plan.schedule(plan.seed, None, plan.duration) {
-            let sent = period.start + Duration::from_nanos(arrival.at_ns);
-            let sample = |step| Sample {
-                operation: arrival.operation,
-                first: step == 0,
-                intended: sent,
-                sent,
-                end: sent + time,
-                retries: 0,
-                has_logged_in: false,
-                status: Some(200),
-                outcome: Ok(()),
-                trace_id: None,
-            };
-            let samples = Vec::from_iter((0..operations[arrival.operation].steps.len()).map(sample));
-            recorder.window.add(&samples, &period);
-            recorder.record_operation(&samples);
-        }
+    async fn take_turns(
+        &mut self,
+        _: &Driver<'_>,
+        plan: &OpenLoopPlan,
+    ) -> anyhow::Result<Vec<(Outcome, Vec<Attempt>)>> {
+        let sides = 0..self.world.request_ms.len();
+        let outcomes = sides.map(|side| self.serve(side, plan)).collect();
+        self.now += plan.duration;
+        Ok(outcomes)
+    }
 
-        // Every request needs 1 ms of CPU time.
-        let usage = |own: u64, other: u64| ServerStats {
-            cpu_seconds: Some((own + other) as f64 / 1e3),
-            traffic: Some(Traffic { own, other }),
-            ..ServerStats::default()
-        };
-        Ok(Outcome {
-            before: usage(0, 0),
-            during: Vec::new(),
-            after: usage(recorder.requests, self.world.other_requests),
-            recorder,
-            period,
-            seconds: plan.duration.as_secs_f64(),
-            elapsed_seconds: plan.duration.as_secs_f64(),
-            due: open_loop::due(plan, plan.duration),
-            interrupted: false,
-        })
+    async fn open_loop(
+        &mut self,
+        _: &Driver<'_>,
+        side: usize,
+        plan: &OpenLoopPlan,
+    ) -> anyhow::Result<Outcome> {
+        let (outcome, _) = self.serve(side, plan);
+        self.now = outcome.period.end;
+        Ok(outcome)
     }
 
     async fn closed_loop(
         &mut self,
-        _: &mut Driver<'_>,
+        _: &Driver<'_>,
+        side: usize,
         _: String,
     ) -> anyhow::Result<CapacityOutcome<ServerStats>> {
         self.now += ComparisonTiming::default().capacity;
         Ok(CapacityOutcome {
-            per_s: CONCURRENCY / self.request_seconds(),
+            per_s: CONCURRENCY / self.request_seconds(side),
             recorder: Recorder::default(),
             before: ServerStats::default(),
             after: ServerStats::default(),
@@ -186,7 +208,7 @@ fn scenario(operations: &[(&str, usize)]) -> Scenario {
     Scenario::parse(&String::from_iter(operations.iter().map(operation))).unwrap()
 }
 
-/// Compares the sides of a world at 40 requests/s within 60 s, unless `change` says otherwise. Also returns how long
+/// Compares the sides of a world at 20 requests/s within 20 s, unless `change` says otherwise. Also returns how long
 /// that took.
 async fn simulate(world: World, change: impl FnOnce(&mut Compare)) -> (Report, Duration) {
     let nobody = ClosedPort::reserve();
@@ -203,9 +225,9 @@ async fn simulate(world: World, change: impl FnOnce(&mut Compare)) -> (Report, D
             thresholds: Vec::new(),
         },
         sides: names.map(|name| Side::new(name, Placement::default())).collect(),
-        rates_per_s: vec![40.0],
+        rates_per_s: vec![20.0],
         slo: None,
-        budget: Duration::from_secs(60),
+        budget: Duration::from_secs(20),
         timing: ComparisonTiming::default(),
         focus: None,
         baseline_focus: None,
@@ -214,7 +236,8 @@ async fn simulate(world: World, change: impl FnOnce(&mut Compare)) -> (Report, D
     change(&mut compare);
 
     let (handle, stop) = stop::channel();
-    let sink: Sink = Arc::new(|_| {});
+    let events = Arc::clone(&world.events);
+    let sink: Sink = Arc::new(move |event| events.lock().push(event.clone()));
     let (driver, _) = Driver::of_any_target(&compare.options, &stop, &sink)
         .await
         .unwrap();
@@ -222,7 +245,6 @@ async fn simulate(world: World, change: impl FnOnce(&mut Compare)) -> (Report, D
     let blocks = SimulatedBlocks {
         world,
         now: began,
-        side: 0,
         blocks: 0,
         stop: handle,
     };
@@ -241,30 +263,59 @@ fn added_ms(report: &Report, operation: &str) -> f64 {
         / 1e6
 }
 
-#[tokio::test]
-async fn precise_answer_ends_the_comparison_at_its_first_look() {
-    let (report, _) = simulate(world(&[15.0, 60.0], 0.01), |_| {}).await;
-    assert!((added_ms(&report, "page") - 45.0).abs() < 1.0);
-    assert_eq!((report.rounds, report.rate_per_s), (6, 40.0));
-    assert!(report.placements.iter().all(|side| side.capacity_per_s.is_none()));
-
-    let Measurement::Comparison(plan) = report.plan.unwrap().measurement else {
-        panic!("not a comparison");
-    };
-    assert_eq!(plan.rounds, 6, "a repetition sends the same requests");
+fn plan(report: &Report) -> &ComparisonPlan {
+    match &report.plan.as_ref().unwrap().measurement {
+        Measurement::Comparison(plan) => plan,
+        other => panic!("not a comparison: {other:?}"),
+    }
 }
 
 #[tokio::test]
-async fn equal_sides_have_no_winner_and_use_the_time_limit() {
-    for seed in 1..=3 {
-        let (report, took) = simulate(world(&[20.0, 20.0], 0.3), |compare| compare.options.seed = seed).await;
-        let p50 = report.comparisons[0].metric("p50").unwrap();
+async fn precise_answer_ends_the_comparison() {
+    let world = world(&[15.0, 60.0], 0.01);
+    let (report, _) = simulate(world.clone(), |_| {}).await;
+    assert!((added_ms(&report, "page") - 45.0).abs() < 1.0);
+    assert_eq!((report.rounds, report.rate_per_s), (10, 20.0));
+    assert!(report.placements.iter().all(|side| side.capacity_per_s.is_none()));
+    assert!(plan(&report).takes_turns);
+    assert_eq!(plan(&report).rounds, 10, "a repetition sends the same requests");
+
+    let events = world.events.lock();
+    let estimates = events.iter().filter_map(|event| match event {
+        Event::Estimate(estimate) => Some(estimate),
+        _ => None,
+    });
+    let (rounds, last) = (6..).zip(estimates).last().unwrap();
+    assert_eq!((rounds, last.pairs), (10, report.placements[0].requests));
+    let (low, high) = report.comparisons[0].operations[0].metric.interval.unwrap();
+    assert_eq!(last.interval_ns, (low as i64, high as i64));
+}
+
+#[tokio::test]
+async fn equal_sides_end_early_unless_they_are_noisy() {
+    for (noise, answer, seconds) in [(0.01, "equivalent", 5..6), (0.9, "inconclusive", 15..20)] {
+        let (report, took) = simulate(world(&[20.0, 20.0], noise), |_| {}).await;
+        assert_eq!(report.comparisons[0].metric("p50").unwrap().answer, answer);
+        assert!(seconds.contains(&took.as_secs()), "{took:?}");
+    }
+}
+
+#[tokio::test]
+async fn sides_take_turns_only_at_a_light_load() {
+    // Together, the sides can serve 133 requests/s.
+    for (rates, takes_turns, has_second_stage) in
+        [(vec![40.0], false, false), (vec![100.0, 30.0], true, true)]
+    {
+        let count = rates.len();
+        let (report, took) =
+            simulate(world(&[10.0, 50.0], 0.01), |compare| compare.rates_per_s = rates).await;
+        let plan = plan(&report);
         assert_eq!(
-            (p50.answer.as_str(), report.rounds),
-            ("inconclusive", 18),
-            "seed {seed}"
+            (plan.takes_turns, plan.higher_loads.is_some()),
+            (takes_turns, has_second_stage)
         );
-        assert!((50..60).contains(&took.as_secs()), "{took:?}");
+        assert!((added_ms(&report, "page") - 40.0).abs() < 1.0);
+        assert!(report.levels.len() == count && took.as_secs() < 20, "{took:?}");
     }
 }
 
@@ -280,6 +331,7 @@ async fn short_time_is_spent_on_the_operation_that_changes_most() {
     let scenario = scenario(&[("a", 1), ("long", 3), ("b", 1), ("c", 1)]);
     let (report, _) = simulate(world(&[1.0, 151.0], 0.0), |compare| {
         compare.budget = Duration::ZERO;
+        compare.rates_per_s = vec![10.0];
         compare.options.scenario = scenario.clone();
         compare.focus = Some(Focus {
             operations: scenario.operation_names(),
@@ -331,6 +383,11 @@ async fn report_has_only_the_rounds_before_a_change() {
         )
         .await;
         assert_eq!((report.rounds, report.interrupted), (rounds, true));
+        let title = report.to_document().title;
+        assert!(
+            title.starts_with("Stopped early. ") && title.contains("not enough"),
+            "{title}"
+        );
         for side in &report.placements {
             assert_eq!(side.requests, report.placements[0].requests);
             assert!(
@@ -339,35 +396,6 @@ async fn report_has_only_the_rounds_before_a_change() {
                 side.latency_ns
             );
         }
-    }
-}
-
-#[tokio::test]
-async fn other_traffic_takes_the_place_of_the_cpu_time() {
-    for (other_requests, expected) in [
-        (0, "1.00 ms → 1.00 ms"),
-        (40, "not known, because of other traffic"),
-    ] {
-        let (report, _) = simulate(
-            World {
-                other_requests,
-                ..world(&[10.0, 20.0], 0.0)
-            },
-            |_| {},
-        )
-        .await;
-        let text = report.to_document().to_text();
-        assert!(
-            text.contains(&format!("CPU time per request: {expected}")),
-            "{text}"
-        );
-
-        let warning = report
-            .warnings()
-            .into_iter()
-            .find(|warning| warning.kind == LoadWarningKind::OtherTraffic);
-        let is_counted = warning.map(|warning| warning.text.contains(" 480 requests "));
-        assert_eq!(is_counted, (other_requests > 0).then_some(true));
     }
 }
 

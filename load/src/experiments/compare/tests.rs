@@ -1,5 +1,6 @@
 //! Full comparisons against a fake shop and a fake API.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cleave_common::polling::eventually;
@@ -38,12 +39,12 @@ fn compare(fake: &TestServer) -> Compare {
         timing: ComparisonTiming {
             capacity_warmup: MS(50),
             capacity: MS(300),
-            switch_warmup: MS(150),
+            warmup: MS(50),
             block_warmup: MS(50),
             probe: MS(400),
             block_min: MS(300),
-            look_rounds: 6,
-            rounds_max: 18,
+            rounds_min: 6,
+            measured_min: Duration::ZERO,
         },
         focus: None,
         baseline_focus: None,
@@ -82,7 +83,7 @@ fn recorded_progress() -> (Sink, Arc<Mutex<String>>) {
 }
 
 fn check_calls(together: &PlacementResult, apart: &PlacementResult) {
-    // Traces belong to the placement that was active when their requests started.
+    // Traces belong to the side that has served their requests.
     let calls = [together, apart].map(|placement| placement.calls.as_ref().unwrap().edges[0].overhead_ns);
     assert_eq!(calls, [1_000, 900_000]);
     for operation in apart
@@ -99,7 +100,7 @@ fn check_calls(together: &PlacementResult, apart: &PlacementResult) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn finds_known_difference_and_restores_placement() {
+async fn finds_known_difference_with_one_start_of_each_side() {
     // A verdict needs response times, and a difference between them, that are longer than the pauses of a busy machine.
     let fake = TestServer::start(Behaviour {
         together: MS(40),
@@ -138,7 +139,7 @@ async fn finds_known_difference_and_restores_placement() {
     let lowest = report.levels.iter().find(|level| !level.limited).unwrap();
     assert_eq!(report.rate_per_s, lowest.rate_per_s);
     assert_eq!(report.comparisons, lowest.comparisons);
-    assert!((6..=6 + EXTRA_ROUNDS_MAX).contains(&report.rounds));
+    assert!((6..=9).contains(&report.rounds));
     assert_eq!(
         together.requests, apart.requests,
         "both sides run the same schedules"
@@ -161,25 +162,14 @@ async fn finds_known_difference_and_restores_placement() {
     check_calls(together, apart);
     assert!(together.timeline.len() <= 120 && !together.timeline.is_empty());
 
-    let puts = fake.puts();
-    assert_eq!(fake.state.puts.lock().last(), Some(&Mode::Together), "{puts:?}");
-    // One for the trial, two for the capacity, and one for each block of both stages: they start with new processes.
-    let starts = puts.iter().filter(|mode| **mode == Mode::Apart).count();
-    let Measurement::Comparison(plan) = report.plan.unwrap().measurement else {
-        panic!("not a comparison");
-    };
-    assert_eq!(
-        starts,
-        3 + plan.rounds + plan.higher_loads.unwrap().rounds,
-        "{puts:?}"
-    );
-    assert!(puts.windows(2).all(|pair| pair[0] != pair[1]), "{puts:?}");
+    assert_eq!(fake.puts(), [Mode::Together, Mode::Apart]);
+    assert!(!fake.has_sides());
     let progress = progress.lock();
     let (before_capacities, _) = progress.split_once(": capacity").unwrap();
     assert!(before_capacities.contains("takes longer: "), "{progress}");
 }
 
-/// Compares two placements for one round. After each change, so many requests meet a cold start.
+/// Compares two placements for one round. On each side, so many requests meet a cold start.
 async fn with_cold_requests(cold_requests: u64) -> Report {
     let fake = TestServer::start(Behaviour {
         cold_requests,
@@ -189,7 +179,7 @@ async fn with_cold_requests(cold_requests: u64) -> Report {
     let (_handle, stop) = stop::channel();
     let mut compare = compare(&fake);
     compare.rates_per_s = vec![60.0];
-    compare.timing.look_rounds = 1;
+    compare.timing.rounds_min = 1;
     run_with(&compare, &stop, &no_progress()).await.unwrap()
 }
 
@@ -210,6 +200,51 @@ async fn endless_cold_starts_are_named() {
     assert!(text.contains("Warning: The times include cold starts"), "{text}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sides_that_take_turns_have_their_own_users_and_unique_values() {
+    let fake = TestServer::start(Behaviour::default()).await;
+    let (_handle, stop) = stop::channel();
+    let mut compare = compare(&fake);
+    compare.options.scenario = Scenario::parse(
+        "[variables.order]\ncounter = 1\n\
+         [[operations]]\nname = 'cart'\nsteps = [{ path = '/cart?{session}&{order}' }]",
+    )
+    .unwrap();
+    compare.timing.warmup = Duration::ZERO;
+    compare.repeated = Some(ComparisonPlan {
+        sides: compare.sides.clone(),
+        focus: None,
+        loads: levels::for_rates(&[100.0]),
+        rate_limits: vec![None; 2],
+        slo: None,
+        rounds: 1,
+        block_ns: 400_000_000,
+        takes_turns: true,
+        higher_loads: None,
+        switch_warmup_ns: 0,
+        block_warmup_ns: 0,
+        faults: None,
+    });
+    let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
+
+    let mut orders = BTreeSet::new();
+    let users = report.placements.iter().map(|side| {
+        let queries = fake.queries(&side.name);
+        // The warm-up comes before them.
+        let recorded = queries.iter().rev().take(side.requests as usize);
+        let users = recorded.map(|query| {
+            let (user, order) = query.split_once('&').unwrap();
+            assert!(orders.insert(order.to_owned()), "{order}");
+            user.to_owned()
+        });
+        users.collect::<BTreeSet<String>>()
+    });
+    let users: Vec<BTreeSet<String>> = users.collect();
+    assert_eq!((users[0].len(), users[1].len()), (4, 4));
+    assert!(users[0].is_disjoint(&users[1]), "{users:?}");
+    assert_eq!(report.placements[0].requests, report.placements[1].requests);
+}
+
 /// 8 users and 40 ms per response give at most 200 requests/s.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn overloaded_placement_answers_less_than_the_other() {
@@ -217,7 +252,7 @@ async fn overloaded_placement_answers_less_than_the_other() {
     let (_handle, stop) = stop::channel();
     let mut compare = compare(&fake);
     compare.rates_per_s = vec![400.0];
-    compare.timing.look_rounds = 1;
+    compare.timing.rounds_min = 1;
     let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
     let [together, apart] = report.placements.as_slice() else {
         panic!("two placements: {report:#?}")
@@ -232,7 +267,7 @@ async fn repeated_comparison_sends_the_same_requests() {
     let (_handle, stop) = stop::channel();
     let mut compare = compare(&fake);
     compare.timing.block_min = MS(50);
-    compare.timing.look_rounds = 2;
+    compare.timing.rounds_min = 2;
     // With these users, the capacity is far above the first rate, also on a busy machine.
     compare.options.users = USERS;
     let first = run_with(&compare, &stop, &no_progress()).await.unwrap();
@@ -287,26 +322,26 @@ async fn knee_is_found_for_each_placement() {
         assert!(knee.rate_per_s <= placement.capacity_per_s.unwrap(), "{knee:?}");
     }
     assert!(!report.levels.is_empty());
-    assert_eq!(fake.state.puts.lock().last(), Some(&Mode::Together));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn stop_restores_placement_and_reports() {
+async fn stop_ends_the_sides_and_reports() {
     let fake = TestServer::start(slower_apart()).await;
     let (handle, stop) = stop::channel();
     let mut compare = compare(&fake);
     compare.rates_per_s = vec![100.0];
-    compare.options.seed = seed_that_starts_apart();
     compare.timing.block_min = Duration::from_secs(3600);
+    let (sink, progress) = recorded_progress();
     let watch = async {
-        eventually(async || fake.requests() >= 40).await;
+        eventually(async || progress.lock().contains("Measuring")).await;
+        let before = fake.requests();
+        eventually(async || fake.requests() >= before + 40).await;
         handle.stop();
     };
-    let quiet = no_progress();
-    let (report, ()) = tokio::join!(run_with(&compare, &stop, &quiet), watch);
+    let (report, ()) = tokio::join!(run_with(&compare, &stop, &sink), watch);
     let report = report.unwrap();
     assert!(report.interrupted);
-    assert_eq!(fake.puts().last(), Some(&Mode::Together));
+    assert!(!fake.has_sides());
     assert!(
         report.notes.iter().any(|note| note.contains("too few")),
         "{:?}",
@@ -330,17 +365,10 @@ async fn stopped_search_for_knees_has_a_report() {
     });
     let report = run_with(&compare, &stop, &sink).await.unwrap();
     assert!(report.interrupted && report.knee.unwrap().knees.is_empty());
-    assert_eq!(fake.state.puts.lock().last(), Some(&Mode::Together));
-}
-
-fn seed_that_starts_apart() -> u64 {
-    (0..100)
-        .find(|seed| rounds::order(1, 2, *seed)[0].side == 1)
-        .unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn failing_target_ends_run_and_restores_placement() {
+async fn failing_target_ends_the_run_and_its_sides() {
     let broken = Behaviour {
         apart: MS(1),
         fail_every: Some(1),
@@ -355,7 +383,7 @@ async fn failing_target_ends_run_and_restores_placement() {
     compare.sides.reverse();
     let error = run_with(&compare, &stop, &no_progress()).await.unwrap_err();
     assert!(format!("{error:#}").contains("status 500"), "{error:#}");
-    assert_eq!(fake.puts(), [Mode::Apart, Mode::Together]);
+    assert!(!fake.has_sides());
 }
 
 #[tokio::test]

@@ -22,6 +22,8 @@ use crate::statistics::rounds::ComparisonTiming;
 const RATE_MAX: f64 = 1_000_000.0;
 const LOADS_MAX: usize = 64;
 const ROUNDS_MAX: usize = 1_000;
+/// Requests of a round of turns or of its warm-up, which are all kept in memory.
+const TURNS_MAX: f64 = 1_000_000.0;
 const TIME_NS_MAX: u64 = 30 * 86_400 * 1_000_000_000;
 
 impl RunPlan {
@@ -117,8 +119,15 @@ impl RunPlan {
                     let mut limits = comparison.rate_limits.iter().flatten();
                     limits.all(|limit| levels::is_measured(load, *limit))
                 };
-                let is_valid_stage = |Stage { layout, .. }: &Stage| {
-                    !layout.block.is_zero() && (1..=ROUNDS_MAX).contains(&layout.rounds)
+                let is_valid_stage = |Stage { loads, layout }: &Stage| {
+                    let longest = layout
+                        .block
+                        .max(Duration::from_nanos(comparison.switch_warmup_ns));
+                    let has_few = |load: &Load| load.rate_per_s * longest.as_secs_f64() <= TURNS_MAX;
+                    let can_take_turns = loads.len() == 1 && comparison.loads.first().is_some_and(has_few);
+                    !layout.block.is_zero()
+                        && (1..=ROUNDS_MAX).contains(&layout.rounds)
+                        && (can_take_turns || !layout.takes_turns)
                 };
                 comparison.sides.len() >= 2
                     && comparison.rate_limits.len() == comparison.sides.len()
@@ -145,7 +154,7 @@ impl ComparisonPlan {
             slo: self.slo.as_deref().map(str::parse::<Slo>).transpose()?,
             budget: Duration::ZERO,
             timing: ComparisonTiming {
-                switch_warmup: Duration::from_nanos(self.switch_warmup_ns),
+                warmup: Duration::from_nanos(self.switch_warmup_ns),
                 block_warmup: Duration::from_nanos(self.block_warmup_ns),
                 ..ComparisonTiming::default()
             },

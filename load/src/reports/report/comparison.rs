@@ -1,11 +1,11 @@
 //! `Comparison`: the metrics of two placements over the rounds that both completed, with verdicts.
 
-use cleave_common::statistics::{Difference, Test, Verdict};
+use cleave_common::statistics::{Difference, OBSERVATIONS_MIN, Test, Verdict};
 use cleave_load_generator::recorder::SHED_SHARE_MAX;
 use serde::{Deserialize, Serialize};
 
-use crate::statistics::rounds;
-use crate::statistics::totals::{BlockTotals, PlacementTotals, pairs};
+use crate::statistics::rounds::{self, PRECISION, PRECISION_OF_TIME};
+use crate::statistics::totals::{BlockTotals, PlacementTotals, paired_times, pairs};
 
 /// Largest number of rounds that is recommended. If more are needed, the difference is too small to matter.
 const ROUNDS_ADVISED_MAX: f64 = 1000.0;
@@ -29,7 +29,7 @@ pub struct Comparison {
     pub operations: Vec<ComparedOperation>,
 }
 
-/// Median duration of one operation, from its intended start to its last response, compared over the rounds.
+/// Median duration of one operation, from its intended start to its last response, compared over its turns or rounds.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ComparedOperation {
@@ -47,9 +47,10 @@ pub struct ComparedOperation {
 pub struct ComparedMetric {
     /// `p50`, `p90`, `p99` (ns) or `cpu_per_request` (seconds).
     pub quantity: String,
-    /// Value of the base in the compared rounds. A percentile with an interval is the trimmed mean of theirs.
+    /// Value of the base in the compared rounds. A percentile with an interval is the trimmed mean of theirs, or the median
+    /// of the turns.
     pub base: f64,
-    /// The same value of the other placement.
+    /// The same value of the other placement. With turns, it is that of the base plus their typical difference.
     pub other: f64,
     /// Other − base.
     pub difference: Option<f64>,
@@ -76,13 +77,18 @@ impl Comparison {
     /// Number of metrics that are compared at each load: the quantiles and the CPU time.
     pub const METRICS: usize = Self::QUANTILES.len() + 1;
 
-    /// Compares all requests of two placements over the rounds that both completed.
-    pub fn compare(base: &PlacementTotals, other: &PlacementTotals, test: Test) -> Self {
-        let mut comparison = Self {
+    /// Returns a comparison without metrics.
+    pub fn between(base: &PlacementTotals, other: &PlacementTotals) -> Self {
+        Self {
             base: base.name.clone(),
             other: other.name.clone(),
             ..Self::default()
-        };
+        }
+    }
+
+    /// Compares all requests of two placements over the rounds that both completed.
+    pub fn compare(base: &PlacementTotals, other: &PlacementTotals, test: Test) -> Self {
+        let mut comparison = Self::between(base, other);
         let mut pairs = pairs(base, other);
         for (quantity, quantile) in Self::QUANTILES.into_iter().filter(|_| !pairs.is_empty()) {
             let difference = rounds::compare_quantile(&pairs, |block| &block.latencies, quantile, test);
@@ -116,12 +122,12 @@ impl Comparison {
     ) {
         let pairs = pairs(base, other);
         let compared = names.iter().enumerate().filter_map(|(index, name)| {
-            let counts = pairs
-                .iter()
-                .map(|(base, other)| [base, other].map(|block| block.operations[index].count()));
-            let count: u64 = counts.map(|[base, other]| base.min(other)).sum();
-            let difference = rounds::compare_quantile(&pairs, |block| &block.operations[index], 0.5, test);
-            (count >= Self::OPERATIONS_MIN).then(|| ComparedOperation {
+            let difference = if base.turns.is_empty() {
+                compare_blocks(&pairs, index, test)?
+            } else {
+                compare_turns(&paired_times(base, other, index), pairs.len(), test)?
+            };
+            Some(ComparedOperation {
                 name: name.clone(),
                 metric: self.metric_of("p50", difference, pairs.len()),
                 earlier_differences: Vec::new(),
@@ -205,6 +211,24 @@ impl Comparison {
         operations
     }
 
+    /// Returns true if further turns would not improve the headline much: its difference is known within a share of itself,
+    /// or within a small share of the operation's time.
+    pub fn is_precise(&self, is_asked: impl Fn(&String) -> bool) -> bool {
+        let ranked = self.ranked(is_asked);
+        let metrics = || ranked.iter().map(|operation| &operation.metric);
+        let size = |metric: &ComparedMetric| (metric.other - metric.base).abs();
+        let is_narrow = |metric: &ComparedMetric| {
+            let allowed = (PRECISION * size(metric)).max(PRECISION_OF_TIME * metric.base);
+            metric
+                .interval
+                .is_some_and(|(low, high)| high - low <= 2.0 * allowed)
+        };
+
+        // An open answer could still turn out to be the largest change.
+        let largest = metrics().max_by(|a, b| size(a).total_cmp(&size(b)));
+        metrics().next().is_some_and(is_narrow) && largest.is_some_and(is_narrow)
+    }
+
     pub(crate) fn metric_of(&self, quantity: &str, difference: Difference, rounds: usize) -> ComparedMetric {
         let Difference {
             base,
@@ -254,6 +278,35 @@ impl ComparedMetric {
     }
 }
 
+/// Compares the medians of an operation in each round. Returns `None` if it ran too seldom.
+fn compare_blocks(
+    rounds: &[(&BlockTotals, &BlockTotals)],
+    operation: usize,
+    test: Test,
+) -> Option<Difference> {
+    let count = |block: &BlockTotals| block.operations[operation].count();
+    let shared: u64 = rounds
+        .iter()
+        .map(|(base, other)| count(base).min(count(other)))
+        .sum();
+    (shared >= Comparison::OPERATIONS_MIN)
+        .then(|| rounds::compare_quantile(rounds, |block| &block.operations[operation], 0.5, test))
+}
+
+/// Compares the turns of an operation. Returns `None` if it ran too seldom. A few rounds give no interval, however many
+/// turns they have, because they show only a moment.
+fn compare_turns(times: &[(u64, u64)], rounds: usize, test: Test) -> Option<Difference> {
+    if (times.len() as u64) < Comparison::OPERATIONS_MIN {
+        return None;
+    }
+
+    let difference = Difference::of_turns(times, test);
+    if rounds < OBSERVATIONS_MIN {
+        return Some(Difference::undecided((difference.base, difference.other)));
+    }
+    Some(difference)
+}
+
 /// Returns true if the times of a placement are those of a selection of its requests.
 fn is_shedding(totals: &PlacementTotals) -> bool {
     totals.recorder.shed_share() > SHED_SHARE_MAX
@@ -266,3 +319,5 @@ fn cpu_per_request(blocks: &[&BlockTotals]) -> f64 {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod turns_tests;

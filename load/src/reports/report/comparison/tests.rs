@@ -1,26 +1,26 @@
-//! Simulated comparisons with a known truth, which end by the rule of a real one.
+//! Simulated rounds of blocks with a known truth. They end after a fixed number, or at a look as a rehearsal does.
 
 use cleave_common::splitmix64::{INCREMENT, mix, to_unit_f64};
 
 use super::*;
 use crate::statistics::distribution::Distribution;
-use crate::statistics::rounds::{PRECISION, PRECISION_OF_FIRST_ANSWER, RoundPlan};
+use crate::statistics::rounds::PRECISION_OF_FIRST_ANSWER;
 
 /// Median time of the base on a machine of usual speed.
 const BASE_NS: f64 = 3e6;
 
 /// Seeded random numbers.
-struct Noise(u64);
+pub(super) struct Noise(pub(super) u64);
 
 impl Noise {
     /// Returns a number from 0 to 1.
-    fn uniform(&mut self) -> f64 {
+    pub(super) fn uniform(&mut self) -> f64 {
         self.0 = self.0.wrapping_add(INCREMENT);
         to_unit_f64(mix(self.0))
     }
 
     /// Returns a number with mean 0 and variance 1.
-    fn normal(&mut self) -> f64 {
+    pub(super) fn normal(&mut self) -> f64 {
         let u = 1.0 - self.uniform();
         let v = self.uniform();
         (-2.0 * u.ln()).sqrt() * (std::f64::consts::TAU * v).cos()
@@ -67,18 +67,14 @@ impl World {
         totals: &mut [PlacementTotals; 2],
         noise: &mut Noise,
     ) -> (ComparedMetric, usize) {
-        let plan = RoundPlan {
-            rounds: self.look_rounds * looks,
-            looks,
-            block: std::time::Duration::ZERO,
-        };
+        let rounds_max = self.look_rounds * looks;
         let test = Test {
             looks,
             ..Test::new(1)
         };
         totals.iter_mut().for_each(|side| side.blocks.clear());
         let mut drift = noise.normal();
-        for block in rounds::order(plan.rounds, 2, noise.0).chunks(2) {
+        for block in rounds::order(rounds_max, 2, noise.0).chunks(2) {
             let round = block[0].round;
             let requests = 5 + (40.0 * noise.uniform()) as usize;
             for side in [block[0].side, block[1].side] {
@@ -99,7 +95,7 @@ impl World {
                 let mut comparison = Comparison::default();
                 comparison.compare_operations(&totals[0], &totals[1], &["page".to_owned()], test);
                 let metric = comparison.operations.remove(0).metric;
-                if metric.is_precise(precision) || round + 1 == plan.rounds {
+                if metric.is_precise(precision) || round + 1 == rounds_max {
                     return (metric, round + 1);
                 }
             }
