@@ -193,6 +193,10 @@ impl ChildContext {
                 self.local_node.router.apply_faults();
                 self.send(Control::FaultsApplied { generation }).await;
             }
+            Control::Report { number } => {
+                self.send_metrics().await;
+                self.send(Control::Reported { number }).await;
+            }
             Control::Kill { handler } => tokio::task::block_in_place(|| self.local_node.kill(&handler)),
             Control::OwnedInstances(owned) => self.local_node.runtime.release_members(owned),
             Control::PeerDown { node, incarnation } => self.local_node.peer_down(&node, incarnation),

@@ -45,6 +45,7 @@ pub mod queues;
 pub mod rows;
 pub mod schedules;
 pub mod search;
+pub mod side_figures;
 pub mod traces;
 pub mod wit;
 

@@ -74,6 +74,16 @@ pub enum Control {
     Kill { handler: HandlerName },
     /// Child → home → child: the instances of composed files that a process owns.
     OwnedInstances(OwnedInstances),
+    /// Home → child: send the metrics now.
+    Report {
+        /// Number of the request.
+        number: u64,
+    },
+    /// Child → home: the metrics for this request were sent before this message.
+    Reported {
+        /// Number of the request.
+        number: u64,
+    },
 }
 
 /// An injected fault with its number. A fault that replaces another one has a new number. It names no replica, because a

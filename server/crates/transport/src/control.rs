@@ -256,6 +256,7 @@ fn is_allowed_from(node: &NodeName, control: &Control) -> bool {
         | Control::Drain
         | Control::Credentials(_)
         | Control::Faults { .. }
+        | Control::Report { .. }
         | Control::Kill { .. } => *node == NodeName::home(),
         Control::Ready { .. }
         | Control::Prepared { .. }
@@ -263,6 +264,7 @@ fn is_allowed_from(node: &NodeName, control: &Control) -> bool {
         | Control::Logs(_)
         | Control::Metrics(_)
         | Control::OwnedInstances(_)
+        | Control::Reported { .. }
         | Control::FaultsApplied { .. } => true,
     }
 }

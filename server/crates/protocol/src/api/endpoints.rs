@@ -323,6 +323,9 @@ endpoints! {
         => experiments::Side as 202;
     /// Lists the sides of a comparison, the oldest first.
     SIDES: GET "/experiments/{id}/sides", Operate => Page<experiments::Side>;
+    /// Returns the counters of one side of an experiment.
+    SIDE_FIGURES: GET "/experiments/{id}/figures", Operate, query side_figures::SideFiguresQuery
+        => side_figures::SideFigures;
     /// Ends a lease, and responds when the processes of its sides have ended.
     END_EXPERIMENT: DELETE "/experiments/{id}", Operate => experiments::Experiment;
 

@@ -225,6 +225,10 @@ pub struct TraceQuery {
     pub status: Option<String>,
     /// `together`, `apart` or `groups`.
     pub placement: Option<String>,
+    /// Only traces of the sides of experiments that have this name.
+    pub side: Option<String>,
+    /// True for only the traces of sides, false for none of them.
+    pub experiments: Option<bool>,
     /// Only traces that started at or after this time, in ms since the Unix epoch.
     pub from: Option<u64>,
     /// Only traces that started before this time, in ms since the Unix epoch.
