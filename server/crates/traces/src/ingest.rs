@@ -4,5 +4,6 @@
 
 pub(super) mod batch_queue;
 pub(super) mod exemplars;
+pub(super) mod sides;
 pub(super) mod tail_sampling;
 pub(super) mod writer;

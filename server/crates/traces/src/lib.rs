@@ -54,6 +54,7 @@ use tokio::sync::{broadcast, mpsc, oneshot};
 use ingest::batch_queue::BatchQueue;
 use ingest::exemplars::Exemplars;
 pub use ingest::exemplars::{BUCKET_BOUNDS_NS, Exemplar};
+pub use ingest::sides::SideTraces;
 use ingest::tail_sampling::TailSampler;
 pub use ingest::tail_sampling::policy::{SlowThreshold, TailSamplingPolicy};
 use ingest::writer::{Flush, Inputs, TraceStats, TraceWriter};

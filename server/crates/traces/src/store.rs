@@ -50,7 +50,7 @@ use active::{ActiveTrace, ActiveTraces};
 use change_log::ChangeLog;
 use confirmed_time::ConfirmedTime;
 use pending_blocks::PendingBlocks;
-pub(super) use strings::StringTable;
+pub(super) use strings::{StringTable, side_string};
 
 pub(super) const MIGRATIONS: [Migration; 6] = [
     Migration {
@@ -215,12 +215,20 @@ impl Store {
             let mut pending = PendingBlocks::default();
             let mut changed = Vec::with_capacity(groups.len());
             let mut origins = Vec::new();
+            let mut of_sides = Vec::new();
             for (trace_id, rows) in &groups {
                 let trace = open.touch(*trace_id);
                 let origin = external::Origin::new(trace.id, rows.iter().map(|(span, _)| *span), now_ns);
                 trace.may_be_external |= origin.as_ref().is_some_and(|origin| origin.has_external);
                 changes_external |= trace.may_be_external;
                 origins.extend(origin);
+                let side_ids = rows.iter().find_map(|(span, _)| strings.side_ids(span));
+                of_sides.extend(
+                    side_ids
+                        .into_iter()
+                        .flatten()
+                        .map(|string_id| (string_id, trace.id)),
+                );
                 let before = pending.spans;
                 for rows in rows.chunks(BLOCK_SPANS_MAX) {
                     let room = TRACE_SPANS_MAX.saturating_sub(trace.spans());
@@ -238,6 +246,7 @@ impl Store {
             insert::links(connection, &pending.links)?;
             update_traces(connection, strings, open, &changed, first_new)?;
             external::mark(connection, &origins)?;
+            insert::parts(connection, of_sides)?;
             Ok(changed)
         })?;
         self.change_log.record_changed(

@@ -13,6 +13,7 @@ mod request_samples;
 mod retention;
 mod scan;
 mod search;
+mod sides;
 mod typical_stages;
 
 use std::time::Duration;

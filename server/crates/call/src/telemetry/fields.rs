@@ -46,6 +46,10 @@ pub const CANARY: &str = "cleave.canary";
 pub const VERSION: &str = "cleave.version";
 /// The version of the active placement.
 pub const PLACEMENT: &str = "cleave.placement";
+/// The name of the side of an experiment that has recorded the span.
+pub const SIDE: &str = "cleave.side";
+/// True if that side emulates a slower network.
+pub const EMULATED: &str = "cleave.emulated";
 /// True if the call had to wait for a new instance.
 pub const COLD: &str = "cleave.cold";
 /// The time in ns by which home moved the span back, because the clock of its machine was ahead.

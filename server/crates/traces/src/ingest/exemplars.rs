@@ -8,6 +8,8 @@ use cleave_protocol::{HandlerName, Span, SpanKind, TraceId};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 
+use super::sides::side_of;
+
 /// Maximum number of edges, equal to the limit of the edge counters.
 const EDGES_MAX: usize = 4_096;
 /// Upper bounds of the latency buckets in `/metrics`, in nanoseconds and as text in seconds: 1, 2.5 and 5 of each
@@ -71,7 +73,8 @@ impl Exemplars {
     pub(crate) fn record(&self, spans: &[Span]) {
         let mut known = self.0.lock();
         let KnownEdges { by_name, count } = &mut *known;
-        for span in spans.iter().filter(|span| span.kind == SpanKind::Client) {
+        let calls = spans.iter().filter(|span| span.kind == SpanKind::Client);
+        for span in calls.filter(|span| side_of(span).is_none()) {
             let (Some(edge), Some(peer)) = (span.text_attribute(fields::EDGE), &span.peer) else {
                 continue;
             };

@@ -18,6 +18,7 @@ use super::search::{Search, TraceFacts, build_prefilter};
 use super::{Column, Condition, Field, Literal, Op, Query, SetOp, edges, service_names};
 use crate::numbers::{ms_to_ns, saturating_i64, saturating_u32};
 use crate::store::read::{Filter, Position, StoredTrace};
+use crate::store::side_string;
 use crate::store::span_columns::SpanColumns;
 use crate::store::{blocks, read};
 use crate::view::detail::run_blocking;
@@ -264,7 +265,7 @@ fn filter_from_query(query: &TraceQuery) -> Result<Filter, Error> {
 
     let fine = |us: u64| saturating_i64(us.saturating_mul(1_000));
     Ok(Filter {
-        strings: Vec::new(),
+        strings: query.side.as_deref().map(side_string).into_iter().collect(),
         ids: None,
         min_ns: query.min_ms.map(ms_to_ns).max(query.min_us.map(fine)),
         max_ns: query
@@ -275,6 +276,7 @@ fn filter_from_query(query: &TraceQuery) -> Result<Filter, Error> {
             .min(),
         has_failed,
         placement: query.placement.as_deref().map(Mode::name_of).map(str::to_owned),
+        is_of_side: query.experiments,
         from_ns: query.from.map(ms_to_ns),
         to_ns: query.to.map(ms_to_ns),
         sort,

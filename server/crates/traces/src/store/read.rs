@@ -21,6 +21,8 @@ pub(crate) struct Filter {
     pub(crate) max_ns: Option<i64>,
     pub(crate) has_failed: Option<bool>,
     pub(crate) placement: Option<String>,
+    /// True for only the traces of the sides of experiments, false for none of them.
+    pub(crate) is_of_side: Option<bool>,
     /// Range of start times.
     pub(crate) from_ns: Option<i64>,
     pub(crate) to_ns: Option<i64>,
@@ -155,6 +157,12 @@ pub(crate) async fn list(
         if let Some(bound) = bound {
             sql.push(condition).push_bind(bound);
         }
+    }
+    if let Some(is_of_side) = filter.is_of_side {
+        sql.push(" AND EXISTS (SELECT 1 FROM parts s WHERE s.trace = t.id AND s.word = ")
+            .push_bind(strings.any_side_id())
+            .push(") = ")
+            .push_bind(is_of_side);
     }
     if let Some(has_failed) = filter.has_failed {
         sql.push(if has_failed { " AND t.errors > 0" } else { " AND t.errors = 0" });

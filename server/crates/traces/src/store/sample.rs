@@ -41,11 +41,13 @@ pub(crate) async fn call_samples(
     {
         let traces: Vec<i64> = sqlx::query_scalar(
             "SELECT t.id FROM (SELECT trace FROM parts WHERE word = ? ORDER BY trace DESC LIMIT ?) p \
-             CROSS JOIN traces t ON t.id = p.trace WHERE t.placement = ? ORDER BY t.id DESC LIMIT ?",
+             CROSS JOIN traces t ON t.id = p.trace WHERE t.placement = ? \
+             AND NOT EXISTS (SELECT 1 FROM parts s WHERE s.word = ? AND s.trace = t.id) ORDER BY t.id DESC LIMIT ?",
         )
         .bind(edge)
         .bind(TRACES_SEEN_MAX)
         .bind(placement)
+        .bind(strings.any_side_id())
         .bind(TRACES_OPENED_MAX)
         .fetch_all(&mut *connection)
         .await?;

@@ -12,6 +12,7 @@ use cleave_sqlite::{Connection, SqlError};
 use parking_lot::RwLock;
 use rustc_hash::FxHashMap;
 
+use crate::ingest::sides::side_of;
 use crate::store::block::StringIds;
 
 /// Maximum number of strings: thousands of handlers with dozens of edges each.
@@ -19,6 +20,13 @@ pub(super) const STRINGS_MAX: usize = 65_536;
 
 /// The string under which the table `parts` lists the traces with a returned error. No name has a control character.
 const RETURNED_ERROR: &str = "\treturned error";
+/// The string under which it lists the traces of all sides of experiments.
+const ANY_SIDE: &str = "\tside";
+
+/// Returns the string under which it lists the traces of the sides with this name.
+pub(crate) fn side_string(name: &str) -> String {
+    format!("{ANY_SIDE} {name}")
+}
 
 /// The strings of one store.
 #[derive(Debug, Default)]
@@ -89,6 +97,10 @@ impl StringTable {
         if spans.iter().any(|span| span.status == SpanStatus::Err) {
             id_of(RETURNED_ERROR);
         }
+        for side in spans.iter().filter_map(side_of).collect::<BTreeSet<_>>() {
+            id_of(ANY_SIDE);
+            id_of(&side_string(side));
+        }
         let ids = spans.iter().map(|span| StringIds::new(span, &mut id_of));
         (ids.collect(), missing)
     }
@@ -102,6 +114,17 @@ impl StringTable {
     /// Returns the id of [`RETURNED_ERROR`], which exists from the first such span on.
     pub(super) fn returned_error_id(&self) -> Option<u32> {
         self.id(RETURNED_ERROR)
+    }
+
+    /// Returns the id of [`ANY_SIDE`], or one that no trace has while there is no span of a side.
+    pub(crate) fn any_side_id(&self) -> u32 {
+        self.id(ANY_SIDE).unwrap_or(0)
+    }
+
+    /// Returns the ids under which `parts` lists the trace of a span, if that belongs to a side.
+    pub(super) fn side_ids(&self, span: &Span) -> Option<[u32; 2]> {
+        let name = side_of(span)?;
+        Some([self.id(ANY_SIDE)?, self.id(&side_string(name))?])
     }
 
     /// Returns the names of the external services that have this slug, but are not called so.
@@ -134,7 +157,7 @@ impl StringTable {
         let mut known = self.0.write();
         if let Ok(edge) = text.parse::<EdgeName>() {
             known.edges.entry(edge.caller.clone()).or_default().push(edge);
-        } else if HandlerName::parse(&text).is_err() && &*text != RETURNED_ERROR {
+        } else if HandlerName::parse(&text).is_err() && !text.starts_with('\t') {
             known
                 .by_slug
                 .entry(service_slug(&text))

@@ -1,4 +1,6 @@
 //! `TraceVersion`: a stored trace with a certain number of spans. The queries here select traces without reading spans.
+//!
+//! They leave out the traces of the sides of experiments, which `parts` lists under the string id `any_side`.
 
 use cleave_protocol::{SpanId, TraceId};
 use sqlx::Row;
@@ -40,6 +42,7 @@ pub(crate) async fn newest_id(connection: &mut SqliteConnection) -> Result<i64, 
 pub(crate) async fn newest_with_parts(
     connection: &mut SqliteConnection,
     pairs: &[[u32; 2]],
+    any_side: u32,
     limit: u32,
 ) -> Result<Vec<TraceVersion>, sqlx::Error> {
     let rows = sqlx::query(
@@ -49,10 +52,12 @@ pub(crate) async fn newest_with_parts(
            FROM json_each(?) w CROSS JOIN traces t WHERE t.id IN (\
              SELECT p.trace FROM parts p WHERE p.word = w.value ->> 0 \
              AND EXISTS (SELECT 1 FROM parts q WHERE q.word = w.value ->> 1 AND q.trace = p.trace) \
+             AND NOT EXISTS (SELECT 1 FROM parts s WHERE s.word = ? AND s.trace = p.trace) \
              ORDER BY p.trace DESC LIMIT ?)\
          ) GROUP BY id ORDER BY min(place), id DESC",
     )
     .bind(serde_json::json!(pairs).to_string())
+    .bind(any_side)
     .bind(limit)
     .fetch_all(connection)
     .await?;
@@ -65,10 +70,12 @@ pub(crate) async fn newest_of_placement(
     placement: u32,
     after: i64,
     known: &[i64],
+    any_side: u32,
     limit: u32,
 ) -> Result<Vec<TraceVersion>, sqlx::Error> {
     let rows = sqlx::query(
-        "SELECT id, trace_id, spans, root_span FROM traces WHERE id > ?2 AND placement = ?1 \
+        "SELECT id, trace_id, spans, root_span FROM traces t WHERE id > ?2 AND placement = ?1 \
+         AND NOT EXISTS (SELECT 1 FROM parts s WHERE s.word = ?5 AND s.trace = t.id) \
          UNION ALL SELECT id, trace_id, spans, root_span FROM traces \
          WHERE id IN (SELECT value FROM json_each(?3) WHERE value <= ?2) \
          ORDER BY id DESC LIMIT ?4",
@@ -77,6 +84,7 @@ pub(crate) async fn newest_of_placement(
     .bind(after)
     .bind(serde_json::Value::from(known).to_string())
     .bind(limit)
+    .bind(any_side)
     .fetch_all(connection)
     .await?;
     rows.iter().map(TraceVersion::from_row).collect()
@@ -87,14 +95,17 @@ pub(crate) async fn newest_of_period(
     connection: &mut SqliteConnection,
     from_ns: i64,
     to_ns: i64,
+    any_side: u32,
     limit: u32,
 ) -> Result<Vec<TraceVersion>, sqlx::Error> {
     let rows = sqlx::query(
-        "SELECT id, trace_id, spans, root_span FROM traces WHERE start_at >= ? AND start_at < ? \
+        "SELECT id, trace_id, spans, root_span FROM traces t WHERE start_at >= ? AND start_at < ? \
+         AND NOT EXISTS (SELECT 1 FROM parts s WHERE s.word = ? AND s.trace = t.id) \
          ORDER BY id DESC LIMIT ?",
     )
     .bind(from_ns)
     .bind(to_ns)
+    .bind(any_side)
     .bind(limit)
     .fetch_all(connection)
     .await?;

@@ -84,8 +84,14 @@ impl Traces {
             Some([strings.id(edge)?, strings.id(second)?])
         };
         let pairs: Vec<_> = edges.iter().filter_map(parts).collect();
-        let found =
-            versions::newest_with_parts(&mut *self.0.reader().await?, &pairs, REQUESTS_PER_EDGE_MAX).await;
+        let any_side = strings.any_side_id();
+        let found = versions::newest_with_parts(
+            &mut *self.0.reader().await?,
+            &pairs,
+            any_side,
+            REQUESTS_PER_EDGE_MAX,
+        )
+        .await;
 
         let mut traces = found.map_err(|error| self.0.db.error(error))?;
         traces.extend(self.newest_of_placements().await?);
@@ -101,9 +107,15 @@ impl Traces {
     ) -> Result<Vec<RequestSample>, Error> {
         let from_ns = since_ms.map_or(0, ms_to_ns);
         let to_ns = until_ms.map_or(i64::MAX, ms_to_ns);
-        let found =
-            versions::newest_of_period(&mut *self.0.reader().await?, from_ns, to_ns, PERIOD_REQUESTS_MAX)
-                .await;
+        let any_side = self.0.strings.any_side_id();
+        let found = versions::newest_of_period(
+            &mut *self.0.reader().await?,
+            from_ns,
+            to_ns,
+            any_side,
+            PERIOD_REQUESTS_MAX,
+        )
+        .await;
 
         let traces = found.map_err(|error| self.0.db.error(error))?;
         self.read_samples(traces, PERIOD_REQUESTS_MAX as usize).await
@@ -126,6 +138,7 @@ impl Traces {
                 placement,
                 last.complete_up_to,
                 &last.found,
+                self.0.strings.any_side_id(),
                 REQUESTS_PER_PLACEMENT_MAX,
             );
             let found = found.await.map_err(fault)?;
