@@ -6,7 +6,7 @@
 //! `consumer` processes messages, `work` does so in the foreground, `edge` accepts calls of queued edges, `dispatch` serves
 //! guests, and `schedule` sends messages regularly. `commit` stores what a handler writes and sends during an attempt, and
 //! `outbox` sends the messages for other engines. `home_engine` is the one with the state of the handlers, `sqlite` the
-//! one for one machine, and `moves` moves queues to another one.
+//! one for one machine, and `moves` moves queues to another one. `side` processes the messages of experiments.
 
 mod commit;
 mod consumer;
@@ -28,6 +28,7 @@ mod receiver;
 mod schedule;
 mod sender;
 mod settings;
+mod side;
 mod sqlite;
 mod stats;
 mod stores;
@@ -101,6 +102,8 @@ pub const QUEUES_MAX: usize = 1_000;
 #[derive(Debug, Clone)]
 pub struct Queues {
     shared: Arc<Shared>,
+    /// The side of an experiment for which this handle sends and settles messages.
+    side: Option<Arc<side::Side>>,
 }
 
 #[derive(Debug)]
@@ -123,6 +126,7 @@ struct Shared {
     moves: Arc<MoveFile>,
     used_servers: used_servers::UsedServers,
     starting_move: tokio::sync::Mutex<()>,
+    sides: side::SideConsumers,
 }
 
 /// A leased message. Its engine also settles it, even if the queue has moved to another one in the meantime.
@@ -190,9 +194,11 @@ impl Queues {
             moves: Arc::new(moves),
             used_servers: used_servers::UsedServers::read(file),
             starting_move: tokio::sync::Mutex::default(),
+            sides: Mutex::default(),
         };
         let queues = Self {
             shared: Arc::new(shared),
+            side: None,
         };
         queues.continue_moves().await;
         Ok(queues)
@@ -388,7 +394,7 @@ impl Queues {
         }
         let unix_ms = self.shared.clock.unix_ms();
         self.update_stats(queue, |stats, now_ms| {
-            for lease in &leases {
+            for lease in leases.iter().filter(|lease| !self.is_of_side(lease)) {
                 stats.record_wait(now_ms, (unix_ms - lease.due_ms).max(0).unsigned_abs());
                 // The engine copies the messages of a topic, so they are counted when they are processed first.
                 if lease.lease_number == 1 && lease.headers.iter().any(|(name, _)| name == TOPIC_HEADER) {
@@ -467,8 +473,11 @@ impl Queues {
         });
     }
 
-    /// Changes the statistics of a queue. `update` also gets the time for them.
+    /// Changes the statistics of a queue. `update` also gets the time for them. A side changes nothing.
     fn update_stats(&self, queue: &QueueName, update: impl FnOnce(&mut QueueStats, i64)) {
+        if self.side.is_some() {
+            return;
+        }
         let now_ms = steady_ms(&self.shared.clock);
         let mut stats = self.shared.stats.lock();
         match stats.get_mut(queue) {

@@ -30,8 +30,9 @@ impl Queues {
         &self,
         call: &Call,
         is_topic: bool,
-        message: Box<NewMessage>,
+        mut message: Box<NewMessage>,
     ) -> Result<String> {
+        self.mark_for_side(&mut message)?;
         if let Some(transaction) = self.shared.transactions.of_call(call) {
             self.check(is_topic, &message)?;
             let queue = message.queue.clone();

@@ -30,9 +30,9 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::{HandlerProblem, LeasedMessage, Queues};
+use super::{HandlerProblem, LeasedMessage, Queues, side};
 
-pub(super) use attempt::{Attempt, HandlerAvailability};
+pub(super) use attempt::{Attempt, HandlerAvailability, keep_lease};
 pub(super) use attempt_context::{AttemptContext, Overrides};
 
 /// Pauses of a queue whose handler is unavailable. The longest one bounds the time to detect a handler that returned
@@ -257,6 +257,12 @@ impl QueueConsumer {
             if let Err(Error::Closed) = self.lease(&tasks).await {
                 break;
             }
+            // Messages that went to sides have left their places free, and nothing else would wake this task.
+            if self.has_more && self.capacity() > 0 {
+                run_queued_tasks().await;
+                self.collect_ended();
+                continue;
+            }
             self.await_messages();
             let pause = self.paused_until;
             tokio::select! {
@@ -277,14 +283,18 @@ impl QueueConsumer {
             // Several attempts often end together, and their successors are leased together. The first one wakes this task
             // before the others run, so that without a pause they would get theirs one commit later.
             run_queued_tasks().await;
-            while let Some(Some(ended)) = self.calls.next().now_or_never() {
-                self.handle_ended(ended.ok());
-            }
-            while let Some(Some(_)) = self.attempts.next().now_or_never() {}
+            self.collect_ended();
         }
         // Messages that arrive from now on are left to the next consumer.
         self.arrival = None;
         while self.attempts.next().await.is_some() {}
+    }
+
+    fn collect_ended(&mut self) {
+        while let Some(Some(ended)) = self.calls.next().now_or_never() {
+            self.handle_ended(ended.ok());
+        }
+        while let Some(Some(_)) = self.attempts.next().now_or_never() {}
     }
 
     /// Returns the number of messages that can start now.
@@ -356,6 +366,9 @@ impl QueueConsumer {
     /// Starts the attempts of leased messages.
     fn start(&mut self, messages: Vec<LeasedMessage>, tasks: &Tasks) {
         for message in messages {
+            let Some(message) = side::hand_over(&self.context, message) else {
+                continue;
+            };
             let context = Arc::clone(&self.context);
             let (ended, call) = oneshot::channel();
             self.calls.push(call);

@@ -14,9 +14,12 @@ use super::moves::count_all;
 use super::{QUEUES_MAX, Queues};
 
 impl Queues {
-    /// Sets the queues of edges, with the tries of their messages.
+    /// Sets the queues of edges, with the tries of their messages. A side declares none, because any queue of calls has a
+    /// consumer from its first message on.
     pub(super) fn set_edge_queues(&self, tries: BTreeMap<QueueName, u32>) {
-        self.shared.edge_queues.store(Arc::new(tries));
+        if self.side.is_none() {
+            self.shared.edge_queues.store(Arc::new(tries));
+        }
     }
 
     pub(super) fn declared_names(&self) -> BTreeSet<QueueName> {

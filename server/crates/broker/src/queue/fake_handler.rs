@@ -45,7 +45,7 @@ pub(super) struct FakeHandler {
 }
 
 impl FakeHandler {
-    fn new(behaviors: &[FakeBehavior]) -> (Arc<Self>, mpsc::Receiver<Call>) {
+    pub(super) fn new(behaviors: &[FakeBehavior]) -> (Arc<Self>, mpsc::Receiver<Call>) {
         let (calls, seen) = mpsc::channel(10_000);
         let fake = Self {
             behaviors: Mutex::new(behaviors.iter().rev().copied().collect()),

@@ -401,7 +401,7 @@ impl Queues {
             name: name.clone(),
             ready: status.ready,
             delayed: status.waiting,
-            leased: status.leased,
+            leased: status.leased.saturating_sub(self.held_by_sides(name)),
             dead: status.dead,
             done: counts.done,
             failed_attempts: counts.failed_attempts,

@@ -11,11 +11,15 @@ pub const BAGGAGE_HEADER: &str = "cleave-baggage";
 /// Returns the headers with the baggage, if that fits. It must not make a valid message too large.
 pub(super) fn add_to_message(mut headers: Headers, propagated: &Propagated) -> Headers {
     let baggage = propagated.baggage();
-    let used: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
-    if !baggage.is_empty() && used + BAGGAGE_HEADER.len() + baggage.len() <= HEADERS_BYTES_MAX {
+    if !baggage.is_empty() && size(&headers) + BAGGAGE_HEADER.len() + baggage.len() <= HEADERS_BYTES_MAX {
         headers.push((BAGGAGE_HEADER.to_owned(), baggage.to_owned()));
     }
     headers
+}
+
+/// Returns the size that [`HEADERS_BYTES_MAX`] limits.
+pub(super) fn size(headers: &Headers) -> usize {
+    headers.iter().map(|(name, value)| name.len() + value.len()).sum()
 }
 
 /// Returns the fields for the call that processes a message.

@@ -19,7 +19,7 @@ use super::consumer::{
     Attempt, AttemptContext, Consumers, HandlerAvailability, Overrides, STORE_FAILED_PAUSE,
     UNAVAILABLE_PAUSES, lease_unless_stopped, wait_until_ready,
 };
-use super::{LeasedMessage, Queues};
+use super::{LeasedMessage, Queues, side};
 
 /// Interval at which an idle consumer reports that it is still there.
 const IDLE_INTERVAL: Duration = Duration::from_secs(15);
@@ -133,7 +133,11 @@ impl Worker {
         while let Some(permits) = self.reserve_events().await {
             match lease_unless_stopped(&self.context, 1, &self.tasks).await {
                 Ok(mut leases) => match leases.pop() {
-                    Some(lease) => self.process(lease, permits).await,
+                    Some(lease) => {
+                        if let Some(lease) = side::hand_over(&self.context, lease) {
+                            self.process(lease, permits).await;
+                        }
+                    }
                     None => {
                         drop(permits);
                         if !self.wait_for_message().await {

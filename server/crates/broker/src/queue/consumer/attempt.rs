@@ -332,7 +332,10 @@ async fn call_handler(context: &AttemptContext, lease: &LeasedMessage, call: Cal
 
 /// Extends a lease again and again. Returns when it is lost, or has expired because the engine did not answer. Then
 /// another node may already run the next attempt.
-async fn keep_lease<F: Future<Output = Result<bool, Error>>>(lease: Duration, extend: impl Fn() -> F) {
+pub(in crate::queue) async fn keep_lease<F: Future<Output = Result<bool, Error>>>(
+    lease: Duration,
+    extend: impl Fn() -> F,
+) {
     let mut extended_at = tokio::time::Instant::now();
     let mut tried_at = extended_at;
     loop {
