@@ -208,7 +208,7 @@ impl<'d> Driver<'d> {
     /// Counts the requests so far. None of the run is in flight between two loops, so the difference is exact there.
     async fn count_requests(&self) -> Option<RequestCounts> {
         Some(RequestCounts {
-            served: self.meter.api()?.status().await.ok()?.requests?,
+            served: self.meter.api()?.request_count().await.ok()??,
             sent: self.work.target.sent.load(Ordering::Relaxed),
         })
     }

@@ -1,5 +1,6 @@
 //! The requests to Cleave's API that experiments need.
 
+mod figures;
 mod ingress;
 mod traces;
 
@@ -12,14 +13,15 @@ use cleave_load_model::scenario::Scenario;
 use cleave_protocol::api::edge_costs::EdgeCosts;
 use cleave_protocol::api::endpoint::Endpoint;
 use cleave_protocol::api::faults::HandlerFault;
-use cleave_protocol::api::handlers::{Handler, HandlerState};
+use cleave_protocol::api::handlers::HandlerState;
 use cleave_protocol::api::load_requests::{Proposal, ProposalsQuery, SecretSearch};
-use cleave_protocol::api::nodes::Node;
 use cleave_protocol::api::placement::PlacementStatus;
 use cleave_protocol::api::{Status, endpoints};
 use cleave_protocol::{HandlerName, suggest};
 use serde::de::DeserializeOwned;
 
+pub use figures::Freshness;
+use figures::SideAddress;
 pub use ingress::serves;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,12 +31,15 @@ const POLL: Duration = Duration::from_millis(50);
 #[derive(Debug, Clone)]
 pub struct Api {
     pub(super) client: Client,
+    /// The side whose figures it reads, in place of the operator's.
+    side: Option<SideAddress>,
 }
 
 impl Api {
     pub fn new(client: &Client) -> Self {
         let mut api = Self {
             client: client.clone(),
+            side: None,
         };
         if !api.is_remote() {
             api.client.timeout = TIMEOUT;
@@ -56,14 +61,6 @@ impl Api {
     /// Returns the status of the node.
     pub async fn status(&self) -> anyhow::Result<Status> {
         self.fetch(&endpoints::STATUS).await
-    }
-
-    pub async fn nodes(&self) -> anyhow::Result<Vec<Node>> {
-        Ok(self.fetch(&endpoints::NODES).await?.items)
-    }
-
-    pub async fn handlers(&self) -> anyhow::Result<Vec<Handler>> {
-        Ok(self.fetch(&endpoints::HANDLERS).await?.items)
     }
 
     /// Returns the names of the serving handlers. Fails if one of `named` is not among them.

@@ -1,7 +1,6 @@
 //! Names the sides of a comparison of policies, and counts what the policies decide.
 
 use cleave_protocol::HandlerName;
-use cleave_protocol::api::endpoints;
 use cleave_report::format;
 
 use crate::node::api::Api;
@@ -54,10 +53,9 @@ impl<'c> FallbackCounter<'c> {
 
 async fn total(api: &Api, callees: &[HandlerName]) -> Option<u64> {
     let edges = api
-        .fetch(&endpoints::EDGES)
+        .edges()
         .await
         .ok()?
-        .items
         .into_iter()
         .filter(|edge| callees.is_empty() || callees.contains(&edge.callee));
     let counts = edges.filter_map(|edge| Some(edge.policy_status?.decisions.fallback));

@@ -6,7 +6,7 @@
 use cleave_os::system;
 
 /// Memory of running processes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Memory {
     /// Sum of [`cleave_os::System::memory_bytes`] over the processes.
     pub bytes: u64,

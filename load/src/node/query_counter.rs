@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use cleave_protocol::api::endpoints;
 use cleave_protocol::api::nodes::{Node, NodeState};
 use cleave_protocol::{HandlerName, NodeName};
 
@@ -49,7 +48,8 @@ impl QueryCounter {
 
     /// Returns the time that a reading usually takes at most.
     pub async fn reading_time(api: &Api) -> Duration {
-        if has_databases(api).await { REPORT_INTERVAL } else { Duration::ZERO }
+        let waits = api.side_name().is_none() && has_databases(api).await;
+        if waits { REPORT_INTERVAL } else { Duration::ZERO }
     }
 
     /// Adds the counts since the last reading. If one of the two fails, the time between them is left out.
@@ -81,7 +81,7 @@ async fn has_databases(api: &Api) -> bool {
 async fn read(api: &Api) -> anyhow::Result<QueryCounts> {
     wait_for_reports(api).await?;
     let mut counts = QueryCounts::default();
-    for edge in api.fetch(&endpoints::EDGES).await?.items {
+    for edge in api.edges().await? {
         if let Some(database) = edge.callee.as_database() {
             counts
                 .queries
@@ -95,8 +95,11 @@ async fn read(api: &Api) -> anyhow::Result<QueryCounts> {
 }
 
 /// Waits for a new report of every child node. Each report has a higher number of sent bytes, which includes the report
-/// before it.
+/// before it. The nodes of a side need no wait, because they are asked with each reading.
 pub async fn wait_for_reports(api: &Api) -> anyhow::Result<()> {
+    if api.side_name().is_some() {
+        return Ok(());
+    }
     let deadline = Instant::now() + WAIT_MAX;
     // A report that is on its way now can lack the last statements.
     tokio::time::sleep(POLL).await;

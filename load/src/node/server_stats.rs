@@ -4,6 +4,9 @@
 //! API. In a cluster, home reports the usage of the nodes on other machines. Bytes are the UDP payload that all nodes sent
 //! to each other, so every byte counts once. A value that cannot be read is `None`, not 0, such as the CPU time of a home
 //! node on another machine.
+//!
+//! A side of an experiment has the usage of its own processes. Home serves the ingress, the state and the queues for all
+//! sides alike, and its usage is part of none.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,11 +14,11 @@ use cleave_common::statistics::MARGIN;
 use cleave_load_generator::meter::Meter;
 use cleave_os::MachineTime;
 use cleave_protocol::NodeName;
-use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::api::handlers::HandlerStats;
 use cleave_protocol::api::nodes::Node;
 use serde::{Deserialize, Serialize};
 
-use crate::node::api::Api;
+use crate::node::api::{Api, Freshness};
 use crate::node::process;
 use crate::node::process::Memory;
 
@@ -26,8 +29,10 @@ pub struct ServerStats {
     pub cpu_seconds: Option<f64>,
     /// CPU time of the web UI and the API, which is no part of `cpu_seconds`.
     pub api_cpu_seconds: Option<f64>,
-    /// Nodes on other machines of the cluster, by name and incarnation.
-    pub remote_nodes: Option<BTreeMap<(NodeName, u64), RemoteUsage>>,
+    /// True if this is the reading of a side.
+    pub is_of_side: bool,
+    /// Nodes whose usage home reports, by name and incarnation: those of the side, or else those on other machines.
+    pub reported_nodes: Option<BTreeMap<(NodeName, u64), ReportedUsage>>,
     /// Memory of all processes. Read only at the end of a block.
     pub memory: Option<Memory>,
     /// Bytes sent and received, by node name and incarnation.
@@ -60,9 +65,9 @@ impl Traffic {
     }
 }
 
-/// Usage of a node on another machine.
+/// Usage of a node, as home reports it.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct RemoteUsage {
+pub struct ReportedUsage {
     /// CPU time of its process.
     pub cpu_seconds: Option<f64>,
     /// Memory of its process.
@@ -104,20 +109,27 @@ impl StatsReader {
     pub fn api(&self) -> Option<&Api> {
         self.api.as_ref()
     }
-}
 
-impl Meter for StatsReader {
-    type Reading = ServerStats;
+    /// Returns the statistics of the handlers and the nodes, as far as the API answers.
+    async fn fetch(&self, freshness: Freshness) -> (Option<Vec<HandlerStats>>, Option<Vec<Node>>) {
+        let Some(api) = &self.api else { return (None, None) };
+        match api.side_figures(freshness).await {
+            Ok(Some(side)) => (Some(side.handlers.into_values().collect()), Some(side.nodes)),
+            Ok(None) => {
+                let handlers = api.handlers().await.ok();
+                let stats = handlers.map(|all| all.iter().map(|handler| handler.stats).collect());
+                // The nodes come last, so that all CPU times are of the same moment.
+                (stats, api.nodes().await.ok())
+            }
+            Err(_) => (None, None),
+        }
+    }
 
-    /// Reads everything except memory. A value that cannot be read is missing; the run continues.
-    async fn read(&mut self) -> ServerStats {
+    async fn read_usage(&mut self, freshness: Freshness) -> ServerStats {
         let generator_cpu_seconds = cleave_os::process_cpu_seconds(std::process::id());
-        // The nodes come last, so that all CPU times are of the same moment.
-        let (handlers, nodes) = match &self.api {
-            Some(api) => (api.handlers().await.ok(), api.nodes().await.ok()),
-            None => (None, None),
-        };
-        let is_local = self.api.as_ref().is_some_and(|api| !api.is_remote());
+        let (handlers, nodes) = self.fetch(freshness).await;
+        let is_local = self.api.as_ref().is_some_and(|api| !api.is_reported());
+        let is_of_side = self.api.as_ref().is_some_and(|api| api.side_name().is_some());
         let home = nodes
             .iter()
             .flatten()
@@ -130,7 +142,8 @@ impl Meter for StatsReader {
         ServerStats {
             cpu_seconds: home.and_then(application_cpu_seconds),
             api_cpu_seconds: home.and_then(|home| home.api_cpu_seconds),
-            remote_nodes: nodes.as_deref().map(remote_nodes),
+            is_of_side,
+            reported_nodes: nodes.as_deref().map(|nodes| reported_nodes(nodes, is_of_side)),
             memory: None,
             bytes: nodes.as_deref().map(bytes),
             cold_starts: handlers.as_deref().map(cold_starts),
@@ -139,20 +152,33 @@ impl Meter for StatsReader {
             traffic: None,
         }
     }
+}
+
+impl Meter for StatsReader {
+    type Reading = ServerStats;
+
+    /// Reads everything except memory. A value that cannot be read is missing; the run continues.
+    async fn read(&mut self) -> ServerStats {
+        self.read_usage(Freshness::Counters).await
+    }
 
     /// Reads everything, memory last because that needs CPU time.
     async fn read_at_end(&mut self) -> ServerStats {
-        let mut reading = self.read().await;
-        let local = match self.home.map(process::memory) {
-            // Only the user of a process may read its memory.
-            Some(None) => self.reported_memory().await,
-            memory => memory.flatten(),
+        let mut reading = self.read_usage(Freshness::CountersAndMemory).await;
+        let local = if reading.is_of_side {
+            reading.reported_nodes.is_some().then(Memory::default)
+        } else {
+            match self.home.map(process::memory) {
+                // Only the user of a process may read its memory.
+                Some(None) => self.reported_memory().await,
+                memory => memory.flatten(),
+            }
         };
-        let remote = || reading.remote_nodes.iter().flatten();
-        let remote_bytes: Option<u64> = remote().map(|(_, usage)| usage.memory_bytes).sum();
-        reading.memory = local.zip(remote_bytes).map(|(local, remote_bytes)| Memory {
-            bytes: local.bytes + remote_bytes,
-            processes: local.processes + remote().count(),
+        let reported = || reading.reported_nodes.iter().flatten();
+        let reported_bytes: Option<u64> = reported().map(|(_, usage)| usage.memory_bytes).sum();
+        reading.memory = local.zip(reported_bytes).map(|(local, reported_bytes)| Memory {
+            bytes: local.bytes + reported_bytes,
+            processes: local.processes + reported().count(),
         });
         reading
     }
@@ -165,20 +191,20 @@ fn application_cpu_seconds(home: &Node) -> Option<f64> {
     Some(own + children - home.load_tests_cpu_seconds.unwrap_or_default())
 }
 
-fn cold_starts(handlers: &[Handler]) -> (u64, u64) {
-    let stats = || handlers.iter().map(|handler| &handler.stats);
-    let starts = stats().map(|stats| stats.instance_start_p50_us);
+fn cold_starts(handlers: &[HandlerStats]) -> (u64, u64) {
+    let starts = handlers.iter().map(|stats| stats.instance_start_p50_us);
     (
-        stats().map(|stats| stats.instances_cold).sum(),
+        handlers.iter().map(|stats| stats.instances_cold).sum(),
         starts.max().unwrap_or(0),
     )
 }
 
-fn remote_nodes(nodes: &[Node]) -> BTreeMap<(NodeName, u64), RemoteUsage> {
+fn reported_nodes(nodes: &[Node], is_of_side: bool) -> BTreeMap<(NodeName, u64), ReportedUsage> {
     let running = nodes
         .iter()
-        .filter(|node| node.pid != 0 && node.name.machine().is_some());
-    let usage = |node: &Node| RemoteUsage {
+        .filter(|node| node.pid != 0 && node.name != NodeName::home())
+        .filter(|node| is_of_side || node.name.machine().is_some());
+    let usage = |node: &Node| ReportedUsage {
         cpu_seconds: node.cpu_seconds,
         memory_bytes: node.memory_bytes,
     };
@@ -196,23 +222,23 @@ fn bytes(nodes: &[Node]) -> BTreeMap<(String, u64), (u64, u64)> {
 }
 
 impl ServerStats {
-    /// Returns the server's CPU time on all machines since an earlier reading.
+    /// Returns the server's CPU time on all machines since an earlier reading, or that of a side.
     pub fn cpu_seconds_since(&self, before: &Self) -> Option<f64> {
-        Some(self.local_cpu_seconds_since(before)? + self.remote_cpu_seconds_since(before)?)
+        let local = if self.is_of_side { 0.0 } else { self.local_cpu_seconds_since(before)? };
+        Some(local + self.reported_cpu_seconds_since(before)?)
     }
 
-    /// Returns the server's CPU time on the machine of the home node since an earlier reading.
+    /// Returns the server's CPU time on the machine of the home node since an earlier reading, with that of all sides.
     pub fn local_cpu_seconds_since(&self, before: &Self) -> Option<f64> {
         Some((self.cpu_seconds? - before.cpu_seconds?).max(0.0))
     }
 
-    /// Returns the server's CPU time on other machines since an earlier reading. That of nodes that ended in between is
-    /// lost.
-    fn remote_cpu_seconds_since(&self, before: &Self) -> Option<f64> {
-        let (Some(now), Some(earlier)) = (&self.remote_nodes, &before.remote_nodes) else {
-            // The API did not answer. That matters only if there are nodes on other machines.
-            let mut known = self.remote_nodes.iter().chain(&before.remote_nodes).flatten();
-            return known.next().is_none().then_some(0.0);
+    /// Returns the CPU time of the reported nodes since an earlier reading. That of nodes that ended in between is lost.
+    fn reported_cpu_seconds_since(&self, before: &Self) -> Option<f64> {
+        let (Some(now), Some(earlier)) = (&self.reported_nodes, &before.reported_nodes) else {
+            // The API did not answer. That matters only for a side, or with nodes on other machines.
+            let mut known = self.reported_nodes.iter().chain(&before.reported_nodes).flatten();
+            return (!self.is_of_side && known.next().is_none()).then_some(0.0);
         };
         let used = now.iter().map(|(node, usage)| {
             let earlier = earlier.get(node).map_or(Some(0.0), |usage| usage.cpu_seconds);
@@ -223,7 +249,7 @@ impl ServerStats {
 
     /// Returns the number of other machines on which nodes run.
     pub fn other_machines(&self) -> usize {
-        let nodes = self.remote_nodes.iter().flatten();
+        let nodes = self.reported_nodes.iter().flatten();
         let machines: BTreeSet<_> = nodes.filter_map(|((name, _), _)| name.machine()).collect();
         machines.len()
     }
@@ -300,7 +326,7 @@ mod tests {
     fn adds_the_cpu_time_of_other_machines() {
         let reading = |cpu_seconds: f64, nodes: &[(&str, f64)]| {
             let node = |(name, cpu_seconds): &(&str, f64)| {
-                let usage = RemoteUsage {
+                let usage = ReportedUsage {
                     cpu_seconds: Some(*cpu_seconds),
                     memory_bytes: None,
                 };
@@ -308,7 +334,7 @@ mod tests {
             };
             ServerStats {
                 cpu_seconds: Some(cpu_seconds),
-                remote_nodes: Some(nodes.iter().map(node).collect()),
+                reported_nodes: Some(nodes.iter().map(node).collect()),
                 ..ServerStats::default()
             }
         };
@@ -318,11 +344,32 @@ mod tests {
         assert_eq!(after.local_cpu_seconds_since(&before), Some(1.0));
         assert_eq!((before.other_machines(), after.other_machines()), (1, 2));
         let unanswered = ServerStats {
-            remote_nodes: None,
+            reported_nodes: None,
             ..reading(3.0, &[])
         };
         assert_eq!(unanswered.cpu_seconds_since(&before), None);
         assert_eq!(unanswered.cpu_seconds_since(&reading(1.0, &[])), Some(2.0));
+    }
+
+    #[test]
+    fn side_has_only_the_cpu_time_of_its_processes() {
+        let reading = |whole_node: f64, own: Option<f64>| {
+            let usage = ReportedUsage {
+                cpu_seconds: own,
+                memory_bytes: None,
+            };
+            let node = (NodeName::parse("side-1.cart").unwrap(), 1);
+            ServerStats {
+                cpu_seconds: Some(whole_node),
+                is_of_side: true,
+                reported_nodes: own.map(|_| [(node, usage)].into()),
+                ..ServerStats::default()
+            }
+        };
+        let (before, after) = (reading(10.0, Some(1.0)), reading(13.0, Some(1.5)));
+        assert_eq!(after.cpu_seconds_since(&before), Some(0.5));
+        assert_eq!(after.local_cpu_seconds_since(&before), Some(3.0));
+        assert_eq!(reading(13.0, None).cpu_seconds_since(&reading(10.0, None)), None);
     }
 
     #[test]

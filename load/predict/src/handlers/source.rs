@@ -20,6 +20,7 @@ use cleave_protocol::HandlerName;
 use cleave_protocol::api::edge_costs::EdgeCosts;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::load_tests::LoadWarning;
+use cleave_protocol::api::placement::Mode;
 
 use super::costs::{Calls, Costs};
 use super::queueing::Usage;
@@ -155,19 +156,37 @@ impl<'p> Source<'p> {
         Ok(measured.filter(|_| !self.stop.is_stopped()))
     }
 
-    /// Learns the costs of calls from the current placement and from past ones. Those that are most similar to the
-    /// predicted one count first: a call costs more if many other calls cross processes.
+    /// Learns the costs of calls from the current placement, from past ones and from the sides of experiments. Those
+    /// that are most similar to the predicted one count first: a call costs more if many other calls cross processes.
     pub(super) async fn costs(&mut self, requests: &[Request]) -> anyhow::Result<Costs> {
         let estimates: EdgeCosts = self
             .api
             .fetch(&endpoints::EDGE_COSTS)
             .await
             .context("read the costs of edges")?;
-        let periods = traces::periods(&self.api, (self.predict.now_ms)()).await?;
+        let now = (self.predict.now_ms)();
+        let periods = traces::periods(&self.api, now).await?;
         let periods = periods.iter().skip(1).filter(|period| !period.is_emulated);
         let mut past = Vec::new();
         for period in periods.take(PERIODS_MAX) {
             past.push(self.read(&period.times, PERIOD_REQUESTS_MAX).await?.requests);
+        }
+        let since_start = self
+            .api
+            .status()
+            .await
+            .context("read the status")?
+            .started_unix_ms..now;
+        for mode in [Mode::Together, Mode::Groups, Mode::Apart] {
+            let stored = traces::read_of_sides(
+                &self.api,
+                mode,
+                &since_start,
+                &self.spoiled,
+                PERIOD_REQUESTS_MAX,
+                self.stop,
+            );
+            past.push(stored.await?.requests);
         }
         let target = &self.predict.target;
         let wanted = remote_calls(requests, |call| target.route(call).is_remote());

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Instant;
 
 use anyhow::Context;
+use cleave_call::telemetry::fields;
 use cleave_load::node::api::Api;
 use cleave_load::statistics::statements::TracedStatements;
 use cleave_load_generator::stop::Stop;
@@ -12,6 +13,8 @@ use cleave_protocol::api::endpoints;
 use cleave_protocol::api::event_log::{ENTRIES_MAX, EventKind};
 use cleave_protocol::api::load_runs::LoadRun;
 use cleave_protocol::api::load_tests::{LoadWarning, LoadWarningKind};
+use cleave_protocol::api::placement::Mode;
+use cleave_protocol::api::traces::TraceQuery;
 use cleave_protocol::{Span, TransportOptions};
 
 use super::request::{Request, Unusable};
@@ -47,10 +50,39 @@ pub async fn read(
     requests_max: usize,
     stop: &Stop,
 ) -> anyhow::Result<Stored> {
+    read_matching(api, api.request_query(times), spoiled, requests_max, stop).await
+}
+
+/// Reads the requests that the sides of experiments have served in a mode, without an emulated network.
+pub async fn read_of_sides(
+    api: &Api,
+    mode: Mode,
+    times: &Range<u64>,
+    spoiled: &[Range<u64>],
+    requests_max: usize,
+    stop: &Stop,
+) -> anyhow::Result<Stored> {
+    let query = TraceQuery {
+        side: None,
+        experiments: Some(true),
+        placement: Some(mode.as_str().to_owned()),
+        q: Some(format!("{{ .{} = nil }}", fields::EMULATED)),
+        ..api.request_query(times)
+    };
+    read_matching(api, query, spoiled, requests_max, stop).await
+}
+
+async fn read_matching(
+    api: &Api,
+    mut query: TraceQuery,
+    spoiled: &[Range<u64>],
+    requests_max: usize,
+    stop: &Stop,
+) -> anyhow::Result<Stored> {
     let mut stored = Stored::default();
-    let mut cursor: Option<String> = None;
+    let end_ms = query.to.unwrap_or(u64::MAX);
     'pages: loop {
-        let page = api.request_traces(times, requests_max, cursor.as_deref()).await?;
+        let page = api.traces(&query).await?;
         for summary in &page.items {
             if stored.requests.len() >= requests_max || stop.is_stopped() {
                 break 'pages;
@@ -73,7 +105,7 @@ pub async fn read(
             for request in Request::all_of(&trace) {
                 match request {
                     // A long trace of a caller can continue in the next placement.
-                    Ok(request) if request.start_unix_ns / 1_000_000 > times.end => {}
+                    Ok(request) if request.start_unix_ns / 1_000_000 > end_ms => {}
                     Ok(mut request) => {
                         // Only their sum matters, so the first request of a trace gets all.
                         let messages = messages.drain(..);
@@ -87,8 +119,8 @@ pub async fn read(
             }
             stored.spans.extend(trace.spans.into_iter().map(|row| row.span));
         }
-        cursor = page.next;
-        if cursor.is_none() {
+        query.before = page.next;
+        if query.before.is_none() {
             break;
         }
     }
@@ -123,10 +155,9 @@ pub async fn periods(api: &Api, now_ms: u64) -> anyhow::Result<Vec<Period>> {
         .items
         .iter()
         .filter(|event| event.kind == EventKind::Placed);
-    let of_operator = placed.map(|event| (event.unix_ms, is_emulated(&event.text)));
-    let of_experiments = events.items.iter().flat_map(|event| &event.placements);
-    let mut starts =
-        Vec::from_iter(of_operator.chain(of_experiments.map(|one| (one.unix_ms, one.is_emulated))));
+    let mut starts: Vec<_> = placed
+        .map(|event| (event.unix_ms, is_emulated(&event.text)))
+        .collect();
     starts.sort_by_key(|(unix_ms, _)| std::cmp::Reverse(*unix_ms));
 
     let mut end = now_ms;

@@ -9,7 +9,7 @@ use cleave_load_generator::stop::Stop;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::queues::Queue;
 
-use crate::node::api::Api;
+use crate::node::api::{Api, Freshness};
 use crate::reports::peak::QueueDepth;
 
 /// Longest time to wait until the queues are empty.
@@ -58,7 +58,12 @@ impl QueueReader {
                 queue.name
             );
         }
-        let depth = QueueDepth::from_queues(&queues.items);
+        let mut depth = QueueDepth::from_queues(&queues.items);
+        // The list of queues leaves out the messages that have been passed on to a side.
+        if let Some(side) = self.api.side_figures(Freshness::LastReport).await? {
+            depth.messages += side.backlog.messages;
+            depth.oldest_ms = depth.oldest_ms.max(side.backlog.oldest_ms);
+        }
         self.depths.push((now, depth));
         Ok(depth)
     }

@@ -12,28 +12,28 @@ use cleave_protocol::{HandlerName, SpanKind, TraceId};
 use super::{Api, POLL};
 
 /// Traces per page, the maximum of the API.
-const PAGE: usize = 500;
+const PAGE: u32 = 500;
 /// Largest number of messages that are read for one request. Consumers can send messages without end.
 const MESSAGES_MAX: usize = 200;
 
 impl Api {
-    /// Returns a page of the traces with an HTTP request that started within these times, in ms since the Unix epoch.
-    /// The newest is first. `cursor` is that of the page before.
-    pub async fn request_traces(
-        &self,
-        times: &Range<u64>,
-        limit: usize,
-        cursor: Option<&str>,
-    ) -> anyhow::Result<TracePage> {
-        let query = TraceQuery {
+    /// Returns the query for the traces with an HTTP request that started within these times, in ms since the Unix
+    /// epoch. Only the client of a side asks for the traces of one.
+    pub fn request_query(&self, times: &Range<u64>) -> TraceQuery {
+        TraceQuery {
             handler: Some(HandlerName::ingress()),
+            side: self.side_name().map(str::to_owned),
+            experiments: self.side_name().is_none().then_some(false),
             from: Some(times.start),
             to: Some(times.end),
-            limit: Some(limit.min(PAGE) as u32),
-            before: cursor.map(str::to_owned),
+            limit: Some(PAGE),
             ..TraceQuery::default()
-        };
-        self.fetch(&endpoints::TRACES.query(&query))
+        }
+    }
+
+    /// Returns a page of traces, the newest first.
+    pub async fn traces(&self, query: &TraceQuery) -> anyhow::Result<TracePage> {
+        self.fetch(&endpoints::TRACES.query(query))
             .await
             .context("list the traces")
     }
