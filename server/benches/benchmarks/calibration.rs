@@ -2,8 +2,7 @@
 //!
 //! Each comparison measures the shop in `together`, in `apart`, and in `together` again under another name. So it has
 //! both a real difference and a placement against itself. All comparisons use one shop, and the whole time that the
-//! changes of placements and warm-ups leave is measured. The results of each comparison are stored, so that a missed
-//! limit can be explained.
+//! starts and warm-ups leave is measured. The results of each comparison are stored, so that a missed limit can be explained.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,8 +27,8 @@ use crate::table::{Bound, Row};
 const SIDES: [(&str, &str); 3] = [("together", "together"), (APART, "apart"), (AGAIN, "together")];
 const APART: &str = "apart";
 const AGAIN: &str = "together again";
-/// Requests per second. In `together`, the shop then needs a small part of one core.
-const RATE: f64 = 150.0;
+/// Requests per second to each side, which a comparison of the shop would choose.
+const RATE: f64 = 50.0;
 /// Rounds of a comparison, the smallest number with an interval.
 const ROUNDS: usize = 6;
 /// Shortest measured time of a block. With it, the comparisons may take longer than requested.
@@ -82,10 +81,10 @@ pub fn rows(executor: &Runtime, words: &[String]) -> (Vec<Row>, Value) {
     };
     let directory = tempfile::tempdir().expect("a directory for home");
     let shop = Process::shop(directory.path());
-    // The first comparison is a warm-up. It shows how long the changes of placements take.
+    // The first comparison is a warm-up. It shows how long the sides take to start.
     let start = Instant::now();
     compare(executor, &shop, BLOCK_MIN, 0);
-    let blocks = (ROUNDS * SIDES.len()) as u32;
+    let blocks = ROUNDS as u32;
     let unmeasured = start.elapsed().saturating_sub(BLOCK_MIN * blocks);
     let left = Duration::from_secs(60) * minutes;
     let each = left.saturating_sub(began.elapsed()) / comparisons;

@@ -40,13 +40,13 @@ pub fn rows() -> Vec<Row> {
         Row::at_most(
             "compare_split_s",
             split.seconds,
-            (40.0, 20.0),
+            (15.0, 10.0),
             "checkout in the running shop",
         ),
         Row::at_most(
             "compare_split_error_percent",
             split.error_percent,
-            (15.0, 10.0),
+            (10.0, 5.0),
             "of the time that this split adds",
         ),
     ]
