@@ -234,6 +234,7 @@ fn measurement_routes() -> Router<AppState> {
         .serve(endpoints::BEGIN_EXPERIMENT, experiments::begin)
         .serve(endpoints::RENEW_EXPERIMENT, experiments::renew)
         .serve(endpoints::SET_OVERLAY, experiments::set_overlay)
+        .serve(endpoints::SIDES, experiments::sides)
         .serve(endpoints::END_EXPERIMENT, experiments::end)
         .0
 }

@@ -1,9 +1,9 @@
 //! `Experiments`: the leases of running experiments, and what has happened to the node since each began.
 //!
-//! One comparison runs alone, or several load tests run together. Each lease has a task (`lease_task`), which alone sets
-//! and lifts its overlay. So an overlay never outlives its lease, whatever happens to the client.
+//! One comparison runs alone, or several load tests run together. Each lease has a task (`lease_task`), which alone starts,
+//! changes and ends its sides. So a side never outlives its lease, whatever happens to the client.
 //!
-//! Not here: what an overlay does to the node, which is behind [`ExperimentHost`].
+//! Not here: how a side runs, which is behind [`ExperimentHost`].
 
 mod lease_task;
 pub(crate) mod route_effects;
@@ -15,9 +15,8 @@ use std::time::Duration;
 use cleave_common::shutdown::Tasks;
 use cleave_placement::Inventory;
 use cleave_protocol::api::experiments::{
-    Experiment, ExperimentKind, LEASE_MS, NewExperiment, OutsideChange, Overlay,
+    Experiment, ExperimentKind, LEASE_MS, NewExperiment, OutsideChange, Overlay, Side,
 };
-use cleave_protocol::api::placement::Accepted;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -39,11 +38,14 @@ pub trait ExperimentHost: Send + Sync + 'static {
     /// Records the beginning of an experiment in the event log, and returns the number of that event.
     fn record_begin(&self, experiment: &Experiment) -> u64;
 
-    /// Replaces the overlay. The default one lifts all settings.
-    fn set_overlay(&self, overlay: Overlay) -> BoxFuture<'_, Result<Accepted, ApiError>>;
+    /// Starts a side, or replaces its settings.
+    fn set_overlay(&self, overlay: Overlay) -> BoxFuture<'_, Result<Side, ApiError>>;
 
-    /// Waits a few seconds at most until only the processes of the operator's placement run.
-    fn settle(&self) -> BoxFuture<'_, ()>;
+    /// Returns the sides, the oldest first.
+    fn sides(&self) -> Vec<Side>;
+
+    /// Ends all sides, and waits for the end of their processes.
+    fn end_sides(&self) -> BoxFuture<'_, ()>;
 
     /// Replaces the text of the event of an experiment that has ended.
     fn record_end(&self, event: u64, text: String);
@@ -70,9 +72,7 @@ pub struct Experiments {
 enum Stage {
     Held,
     Ended,
-    /// Its overlay is gone.
-    Lifted,
-    /// The operator's placement is active again.
+    /// Its sides are gone.
     Settled,
 }
 
@@ -86,7 +86,7 @@ struct Lease {
 
 struct OverlayRequest {
     overlay: Overlay,
-    reply: oneshot::Sender<Result<Accepted, ApiError>>,
+    reply: oneshot::Sender<Result<Side, ApiError>>,
 }
 
 impl Experiments {
@@ -144,23 +144,21 @@ impl Experiments {
         Ok(lease.experiment())
     }
 
-    /// Replaces the overlay of a running comparison.
-    pub(crate) async fn set_overlay(&self, id: &str, overlay: Overlay) -> Result<Accepted, ApiError> {
-        let lease = self.find(id)?;
-        if !lease.is_comparison() {
-            return Err(ApiError::invalid(
-                "a load test has no overlay; begin a `comparison`",
-            ));
-        }
-
+    /// Starts or changes a side of a running comparison.
+    pub(crate) async fn set_overlay(&self, id: &str, overlay: Overlay) -> Result<Side, ApiError> {
+        let lease = self.running_comparison(id)?;
         let (reply, replied) = oneshot::channel();
         // If the task has ended, the reply is dropped.
         let _ = lease.overlays.send(OverlayRequest { overlay, reply }).await;
-        let ended = |_| ApiError::not_found("the experiment has ended; begin a new one");
-        replied.await.map_err(ended)?
+        replied.await.map_err(|_| has_ended())?
     }
 
-    /// Ends a lease, and waits for the settings of the operator.
+    /// Returns the sides of a running comparison.
+    pub(crate) fn sides(&self, id: &str) -> Result<Vec<Side>, ApiError> {
+        self.running_comparison(id).map(|_| self.host.sides())
+    }
+
+    /// Ends a lease, and waits for the end of its sides.
     pub(crate) async fn end(&self, id: &str) -> Result<Experiment, ApiError> {
         let lease = self.find(id)?;
         lease.advance(Stage::Ended);
@@ -171,13 +169,6 @@ impl Experiments {
     /// Tells the running experiments about a change of the operator, which ends a comparison.
     pub(crate) fn note_change(&self, text: &str) {
         self.all().iter().for_each(|lease| lease.note_change(text));
-    }
-
-    /// Waits until no ended comparison has an overlay.
-    pub(crate) async fn lifted(&self) {
-        for lease in self.all().iter().filter(|lease| lease.stage() > Stage::Held) {
-            lease.reach(Stage::Lifted).await;
-        }
     }
 
     /// Returns the oldest running experiment.
@@ -199,6 +190,19 @@ impl Experiments {
 
     fn all(&self) -> Vec<Arc<Lease>> {
         self.leases.lock().clone()
+    }
+
+    fn running_comparison(&self, id: &str) -> Result<Arc<Lease>, ApiError> {
+        let lease = self.find(id)?;
+        if !lease.is_comparison() {
+            return Err(ApiError::invalid(
+                "a load test has no sides; begin a `comparison`",
+            ));
+        }
+        if lease.stage() > Stage::Held {
+            return Err(has_ended());
+        }
+        Ok(lease)
     }
 
     fn find(&self, id: &str) -> Result<Arc<Lease>, ApiError> {
@@ -249,6 +253,10 @@ impl Lease {
             self.advance(Stage::Ended);
         }
     }
+}
+
+fn has_ended() -> ApiError {
+    ApiError::not_found("the experiment has ended; begin a new one")
 }
 
 fn shortened(text: &str) -> String {

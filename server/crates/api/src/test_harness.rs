@@ -517,6 +517,7 @@ impl Harness {
             call_tokens: Arc::default(),
             served_pages: Arc::new(RecentRequests::default()),
             websocket_guards: Default::default(),
+            sides: Default::default(),
             router: Arc::clone(&router),
             recorder: Arc::clone(&recorder),
             sampler: Arc::clone(&sampler),

@@ -76,6 +76,7 @@ failures! {
     not_found: NOT_FOUND, "not-found", "Not found";
     wrong_method: METHOD_NOT_ALLOWED, "method-not-allowed", "Method not allowed";
     too_slow: REQUEST_TIMEOUT, "too-slow", "Request timeout";
+    side_ended: GONE, "not-found", "No such side";
     body_too_large: PAYLOAD_TOO_LARGE, "too-large", "The body is too large";
     unsupported_media_type: UNSUPPORTED_MEDIA_TYPE, "unsupported-media-type", "Unsupported content type";
     rate_limit_reached: TOO_MANY_REQUESTS, "too-many-requests", "Rate limit reached";

@@ -31,6 +31,7 @@ use cleave_call::telemetry::http_status;
 use cleave_call::telemetry::propagation::TRACESTATE;
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::START_ID_HEADER;
+use cleave_protocol::api::experiments::SIDE_HEADER;
 use cleave_protocol::http_call::{self, FORWARDED_PREFIX, HEADERS_MAX, KEPT_PREFIX};
 use cleave_protocol::{CallError, ErrorCode, HandlerName, SpanStatus, TraceContext, TraceId};
 use functions::{Exchange, Protocol};
@@ -139,6 +140,14 @@ pub(super) async fn respond(
     let status = failed.unwrap_or_else(|| http_status::of_handler(response.status().as_u16()));
     span.end(&mut response, status, has_failed);
     response
+}
+
+/// Answers a request for a side that does not exist. It has no trace, and counts nowhere.
+pub(super) fn refuse_unknown_side() -> Response<ResponseBody> {
+    let failure = Failure::side_ended(format!(
+        "no side of a running experiment has the token in `{SIDE_HEADER}`; remove the header, or begin a new experiment"
+    ));
+    error_page::problem_response(&failure).map(ResponseBody::from)
 }
 
 /// Counts a refused request, or offers a served one to later load tests.

@@ -8,6 +8,7 @@
 //!
 //! To see how:
 //! - a WebSocket connection is served: `ingress/upgrade.rs`, then `websocket/session.rs`.
+//! - a request reaches a side of an experiment: `sides.rs`.
 //! - a guard is asked: `ingress/guard.rs`; the rules are in `grpc/src/access.rs`.
 //! - a load test calls a function that is not public: `ingress/functions/call_tokens.rs`.
 //!
@@ -24,6 +25,7 @@ mod ingress;
 mod ip_network;
 mod listener;
 pub mod session_cookie;
+mod sides;
 mod websocket;
 
 use std::collections::BTreeMap;
@@ -33,6 +35,7 @@ use std::time::{Duration, Instant};
 pub use ingress::{Admission, CallTokens, DEFAULT_ROOT, IngressRoutes, Origins, RouteLimits, RoutePattern};
 pub use ip_network::{IpNetwork, any_contains};
 pub use listener::Listener;
+pub use sides::{SideIngress, Sides};
 pub use websocket::{WebsocketLimits, WebsocketService};
 
 use cleave_broker::queue::Queues;
@@ -54,6 +57,7 @@ use hyper::body::Incoming;
 use tokio::sync::watch;
 
 use connections::{ClientKind, Peer};
+use sides::UnknownSide;
 
 /// Shared state of the ingress.
 pub struct Context {
@@ -86,6 +90,8 @@ pub struct Context {
     pub websockets: Arc<WebsocketService>,
     /// The guards that decide before a handler is asked to accept a WebSocket.
     pub websocket_guards: BTreeMap<HandlerName, GuardName>,
+    /// The sides of an experiment, each with a context of its own.
+    pub sides: Sides,
 }
 
 impl Context {
@@ -181,14 +187,18 @@ async fn serve_until_cancelled(listener: Listener, context: Arc<Context>, tasks:
     };
     let body_tasks = tasks.clone();
     let service = hyper::service::service_fn(move |mut request: http::Request<Incoming>| {
-        let context = Arc::clone(&context);
-        let tasks = body_tasks.clone();
+        let selected = context.sides.select(request.headers_mut());
+        let selected =
+            selected.map(|side| side.unwrap_or_else(|| (Arc::clone(&context), body_tasks.clone())));
         if let Some(peer) = request.extensions().get::<Peer>().copied() {
             forwarded::set_headers(request.headers_mut(), peer, &proxies);
         }
         // Boxed, because each service around this one would copy it.
         boxed_in_place(|| async move {
-            Ok::<_, std::convert::Infallible>(ingress::respond(&context, &tasks, request).await)
+            Ok::<_, std::convert::Infallible>(match selected {
+                Ok((context, tasks)) => ingress::respond(&context, &tasks, request).await,
+                Err(UnknownSide) => ingress::refuse_unknown_side(),
+            })
         })
     });
     let serving = connections::serve(sockets, service, ClientKind::External, tasks.clone());

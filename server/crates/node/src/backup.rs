@@ -7,7 +7,7 @@
 
 mod archive;
 mod create;
-mod data_folders;
+pub(crate) mod data_folders;
 mod gaps;
 mod queue_moves;
 mod restore;

@@ -29,6 +29,7 @@ use tokio::sync::mpsc;
 
 use super::local_node::{LocalNode, ReleaseTimer};
 use crate::cluster::CONNECTIONS_MAX;
+use crate::grpc_services::GrpcServices;
 use metrics_timer::MetricsTimer;
 use outbox::Outbox;
 
@@ -90,7 +91,8 @@ async fn run(bootstrap: NodeBootstrap) -> anyhow::Result<()> {
         ..defaults
     };
     let quic = PeerTransport::bind(config, Arc::clone(&local), control, tasks.child())?;
-    let local_node = LocalNode::new(runtime, router, local, quic, &tasks);
+    let grpc_services = GrpcServices::new(&runtime, Arc::clone(&router) as _);
+    let local_node = LocalNode::new(runtime, router, local, quic, grpc_services, &tasks);
     life::announce_address(local_node.quic.local_addr())?;
     let context = ChildContext {
         local_node,

@@ -23,7 +23,7 @@ use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
 use cleave_config::Config;
 use cleave_placement::children::{NodeCommand, RestartPolicy};
-use cleave_placement::{ChildEvent, Children, Inventory, PlacementController, Reconciler};
+use cleave_placement::{ChildEvent, Children, Inventory, PlacementController, Reconciler, ReconcilerInput};
 use cleave_protocol::NodeName;
 use cleave_protocol::api::placement::Placement;
 use cleave_protocol::control::{Control, NodeRoute, Routes, incarnation};
@@ -39,6 +39,7 @@ use super::event_log::EventLog;
 use super::local_node::LocalNode;
 use super::nodes::NodeRegistry;
 use super::services::{Services, built_in_exports};
+use crate::grpc_services::GrpcServices;
 use crate::origin::Directory;
 use home::ClusterHome;
 use join::MachineJoins;
@@ -52,7 +53,7 @@ pub(super) const CONNECTIONS_MAX: usize = 4_096;
 const NODE_PORTS: u16 = 64;
 
 /// Messages of other nodes, with their sender.
-type ControlMessages = mpsc::Receiver<(NodeName, Control)>;
+pub(super) type ControlMessages = mpsc::Receiver<(NodeName, Control)>;
 
 /// Input of [`ClusterConfig::start`].
 pub(super) struct ClusterConfig<'a> {
@@ -74,12 +75,11 @@ pub(super) struct Cluster {
     /// The machines that have joined, if home has an address for them.
     pub(super) machines: Option<Arc<MachineRegistry>>,
     pub(super) control_messages: ControlMessages,
-    pub(super) child_events: mpsc::Receiver<ChildEvent>,
 }
 
 impl ClusterConfig<'_> {
     /// Starts the runtime, the endpoint, the node registry and the reconciler.
-    pub(super) fn start(self, services: Services, placement: Placement) -> anyhow::Result<Cluster> {
+    pub(super) fn start(self, services: &Arc<Services>, placement: Placement) -> anyhow::Result<Cluster> {
         let clock = self.recorder.clock().clone();
         let sockets = clean_socket_directory(self.data)?;
         let (local_node, control_messages) = self.start_local_node(services, &sockets)?;
@@ -100,29 +100,91 @@ impl ClusterConfig<'_> {
             joins.start(&local_node.quic, self.tasks);
             MachineRegistry::start(joins, &local_node, &event_log, self.config.cluster.lost_after)
         });
-        let (children, child_events) = self.children(machines.clone())?;
-        let (nodes, node_events) =
-            NodeRegistry::new(&self, &local_node, children, machines.clone(), event_log, sockets);
-        let rotation = cert_rotation::run_cert_rotation(Arc::clone(&nodes), clock);
-        let rotation = self.tasks.token().run_until_cancelled_owned(rotation);
-        self.tasks.spawn("certificate rotation", rotation);
-        let home_route = NodeRoute {
-            name: NodeName::home(),
-            address,
-            incarnation: incarnation(self.epoch(), 1),
-        };
+
         let defaults = self.config.placement.clone();
         let (placement, intake) = PlacementController::channel(defaults, placement, Inventory::default());
-        let reconciler = Reconciler::new(Arc::clone(&nodes), home_route, intake, node_events);
-        self.tasks.spawn("reconciler", reconciler.run(self.tasks.token()));
+        let nodes = self.start_nodes(&local_node, machines.clone(), event_log, sockets, intake)?;
         Ok(Cluster {
             local_node,
             nodes,
             placement,
             machines,
             control_messages,
-            child_events,
         })
+    }
+
+    /// Starts the nodes of an experiment's side. Home takes part with another router and another endpoint, which know
+    /// only these nodes. So no route, permission, fault or counter can reach beyond the side.
+    pub(super) fn start_side(
+        self,
+        operator: &NodeRegistry,
+        services: Services,
+        placement: ReconcilerInput,
+    ) -> anyhow::Result<(Arc<NodeRegistry>, ControlMessages)> {
+        let router = self.router();
+        let home = &operator.local_node;
+        let runtime = home
+            .runtime
+            .sibling(Arc::clone(&router) as _, Arc::clone(self.recorder));
+        let runtime = Arc::new(runtime);
+        let local = LocalDispatch::dispatcher(Arc::clone(&runtime), Some(Arc::new(services)));
+
+        let (control, control_messages) = mpsc::channel(CONTROL_QUEUE_MAX);
+        let endpoint = transport::Config {
+            ports: operator.cluster_address.map(|address| node_ports(address.port())),
+            ..self.endpoint_config(&operator.sockets)?
+        };
+        let quic = PeerTransport::bind(endpoint, Arc::clone(&local), control, self.tasks.child())?;
+        if let Some(store) = &self.store {
+            quic.set_machines(store.data().machines.keys().cloned().collect());
+        }
+
+        let grpc_services = home.grpc_services.of_side(Arc::clone(&router) as _);
+        let local_node = LocalNode::new(runtime, router, local, quic, grpc_services, self.tasks);
+        // Nobody reads it. The many processes of sides would push the operator's events out.
+        let event_log = Arc::new(EventLog::new(self.recorder.clock().clone()));
+        let (machines, sockets) = (operator.machines.clone(), operator.sockets.clone());
+        let nodes = self.start_nodes(&local_node, machines, event_log, sockets, placement)?;
+        Ok((nodes, control_messages))
+    }
+
+    /// Starts the node registry and the reconciler.
+    fn start_nodes(
+        &self,
+        local_node: &Arc<LocalNode>,
+        machines: Option<Arc<MachineRegistry>>,
+        event_log: Arc<EventLog>,
+        sockets: PathBuf,
+        placement: ReconcilerInput,
+    ) -> anyhow::Result<Arc<NodeRegistry>> {
+        let (children, mut child_events) = self.children(machines.clone())?;
+        let (nodes, node_events) =
+            NodeRegistry::new(self, local_node, children, machines, event_log, sockets);
+        let registry = Arc::clone(&nodes);
+        let ended = self.tasks.token();
+        self.tasks.spawn("children", async move {
+            while let Some(Some(event)) = ended.run_until_cancelled(child_events.recv()).await {
+                registry.handle_child(event).await;
+            }
+        });
+
+        let rotation = cert_rotation::run_cert_rotation(Arc::clone(&nodes), self.recorder.clock().clone());
+        let rotation = self.tasks.token().run_until_cancelled_owned(rotation);
+        self.tasks.spawn("certificate rotation", rotation);
+
+        let home = NodeRoute {
+            name: NodeName::home(),
+            address: local_node.quic.local_addr(),
+            incarnation: incarnation(self.epoch(), 1),
+        };
+        let reconciler = Reconciler::new(Arc::clone(&nodes), home, placement, node_events);
+        self.tasks.spawn("reconciler", reconciler.run(self.tasks.token()));
+        Ok(nodes)
+    }
+
+    fn router(&self) -> Arc<Router> {
+        let router = Router::new(Arc::clone(self.recorder), Arc::clone(self.edges));
+        Arc::new(router.with_recorded_args(self.config.traces.arguments))
     }
 
     /// Returns the supervisor of child nodes on all machines, and the receiver of their events.
@@ -145,11 +207,10 @@ impl ClusterConfig<'_> {
     /// Starts home's own runtime and endpoint. Also returns the receiver of messages from other nodes.
     fn start_local_node(
         &self,
-        services: Services,
+        services: &Arc<Services>,
         sockets: &Path,
     ) -> anyhow::Result<(Arc<LocalNode>, ControlMessages)> {
-        let router = Router::new(Arc::clone(self.recorder), Arc::clone(self.edges));
-        let router = Arc::new(router.with_recorded_args(self.config.traces.arguments));
+        let router = self.router();
         let runtime = cleave_host_bindings::runtime(
             &self.code_cache(),
             Arc::clone(&router) as _,
@@ -162,18 +223,16 @@ impl ClusterConfig<'_> {
             None => runtime,
         });
         runtime.start_maintenance(self.tasks);
-        let local = LocalDispatch::dispatcher(Arc::clone(&runtime), Some(Arc::new(services)));
+        let local = LocalDispatch::dispatcher(Arc::clone(&runtime), Some(Arc::clone(services) as _));
         let (control, control_messages) = mpsc::channel(CONTROL_QUEUE_MAX);
-        let endpoint = transport::Config {
-            socket_directory: Some(sockets.to_owned()),
-            ..self.endpoint_config()?
-        };
+        let endpoint = self.endpoint_config(sockets)?;
         let quic = PeerTransport::bind(endpoint, Arc::clone(&local), control, self.tasks.child());
         let quic = match self.config.cluster.listen {
             Some(address) => quic.with_context(|| unusable_address(address))?,
             None => quic?,
         };
-        let local_node = LocalNode::new(runtime, router, local, quic, self.tasks);
+        let grpc_services = GrpcServices::new(&runtime, Arc::clone(&router) as _);
+        let local_node = LocalNode::new(runtime, router, local, quic, grpc_services, self.tasks);
         *local_node.built_in_exports.lock() = built_in_exports();
         local_node.grpc_services.open(self.config, self.data)?;
         local_node.route_built_ins(&Routes::default());
@@ -181,12 +240,15 @@ impl ClusterConfig<'_> {
     }
 
     /// Returns the configuration of home's endpoint, which is on loopback if there are no other machines.
-    fn endpoint_config(&self) -> anyhow::Result<transport::Config> {
+    fn endpoint_config(&self, sockets: &Path) -> anyhow::Result<transport::Config> {
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let listen = self.config.cluster.listen;
         let identity = self.authority.issue(&NodeName::home())?;
         let incarnation = incarnation(self.epoch(), 1);
-        let config = transport::Config::new(listen.unwrap_or(any_port), identity, incarnation);
+        let config = transport::Config {
+            socket_directory: Some(sockets.to_owned()),
+            ..transport::Config::new(listen.unwrap_or(any_port), identity, incarnation)
+        };
         if listen.is_none() {
             return Ok(transport::Config {
                 pings_on_demand: true,

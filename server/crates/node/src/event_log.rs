@@ -3,13 +3,11 @@
 //! Events are kept in memory, in limited number, since the start of home. Recording takes a short lock and never waits.
 //! No code makes decisions from this log; programs read `placement`, `nodes` and `handlers` instead.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use cleave_common::clock::Clock;
 use cleave_protocol::api::Page;
-use cleave_protocol::api::event_log::{
-    ENTRIES_MAX, EventKind, EventLogQuery, ExperimentPlacement, LifecycleEvent,
-};
+use cleave_protocol::api::event_log::{ENTRIES_MAX, EventKind, EventLogQuery, LifecycleEvent};
 use cleave_protocol::{HandlerName, NodeName};
 use parking_lot::Mutex;
 
@@ -17,8 +15,6 @@ use parking_lot::Mutex;
 const PAGE_DEFAULT: usize = 100;
 /// Maximum length of a text. A process can print a lot before it dies.
 const TEXT_CHARS_MAX: usize = 400;
-/// Maximum number of placements in the event of an experiment. The newest is always among them.
-const EXPERIMENT_PLACEMENTS_MAX: usize = 256;
 
 /// Event log of one home node.
 #[derive(Debug)]
@@ -32,36 +28,6 @@ struct Entries {
     last_number: u64,
     /// Events, oldest first.
     entries: VecDeque<LifecycleEvent>,
-    /// True while an experiment changes the node. Its many processes would push the operator's events out.
-    hides_experiment: bool,
-    /// The node that the experiment has killed.
-    killed: Option<NodeName>,
-    /// Nodes whose drain was left out. Their end can be reported after that of the experiment.
-    draining: BTreeSet<NodeName>,
-}
-
-impl Entries {
-    /// Returns true for an event that the running experiment has caused.
-    fn hides(&mut self, kind: EventKind, node: Option<&NodeName>) -> bool {
-        match kind {
-            EventKind::NodeDied => self.killed.take_if(|killed| Some(&*killed) == node).is_some(),
-            EventKind::NodeDraining if self.hides_experiment => {
-                self.draining.extend(node.cloned());
-                true
-            }
-            EventKind::NodeStopped if node.is_some_and(|node| self.draining.remove(node)) => true,
-            EventKind::NodeStarted
-            | EventKind::NodeReady
-            | EventKind::NodeStopped
-            | EventKind::BreakerOpened
-            | EventKind::BreakerClosed
-            | EventKind::ReplicaEjected
-            | EventKind::ReplicaReturned
-            | EventKind::SheddingStarted
-            | EventKind::SheddingEnded => self.hides_experiment,
-            _ => false,
-        }
-    }
 }
 
 impl EventLog {
@@ -97,37 +63,9 @@ impl EventLog {
         self.record(EventKind::Experiment, None, None, title)
     }
 
-    /// Leaves out the events that an experiment causes, until its end.
-    pub(super) fn hide_experiment(&self) {
-        self.entries.lock().hides_experiment = true;
-    }
-
-    /// Leaves out the next death of a node, which an experiment kills.
-    pub(super) fn hide_death(&self, node: &NodeName) {
-        self.entries.lock().killed = Some(node.clone());
-    }
-
-    /// Adds a placement that has just become active to the event of the newest experiment.
-    pub(super) fn add_experiment_placement(&self, is_emulated: bool) {
-        let unix_ms = self.clock.reread().now_ms();
-        let mut log = self.entries.lock();
-        if let Some(event) = log
-            .entries
-            .iter_mut()
-            .rfind(|event| event.kind == EventKind::Experiment)
-        {
-            event.placements.truncate(EXPERIMENT_PLACEMENTS_MAX - 1);
-            event
-                .placements
-                .push(ExperimentPlacement { unix_ms, is_emulated });
-        }
-    }
-
     /// Gives the event of an experiment its final text.
     pub(super) fn end_experiment(&self, number: u64, text: String) {
         let mut log = self.entries.lock();
-        log.hides_experiment = false;
-        log.killed = None;
         if let Some(event) = log.entries.iter_mut().rfind(|event| event.number == number) {
             event.text = text;
         }
@@ -147,10 +85,6 @@ impl EventLog {
         }
         let unix_ms = self.clock.reread().now_ms();
         let mut log = self.entries.lock();
-        if log.hides(kind, node) {
-            return log.last_number;
-        }
-
         log.last_number += 1;
         let entry = LifecycleEvent {
             number: log.last_number,

@@ -39,11 +39,19 @@ pub struct GrpcServices {
 impl GrpcServices {
     /// Creates an empty set for the handlers of a runtime. The services ask `home` for their credentials.
     pub fn new(runtime: &Arc<Runtime>, home: Dispatcher) -> Arc<Self> {
-        let services = Mutex::default();
+        Self::with_callers(Arc::new(NodeCallers::new(Arc::clone(runtime))), home)
+    }
+
+    /// Creates an empty set for home's node in an experiment's side, which knows the same senders of queued calls.
+    pub(crate) fn of_side(&self, home: Dispatcher) -> Arc<Self> {
+        Self::with_callers(Arc::clone(&self.callers), home)
+    }
+
+    fn with_callers(callers: Arc<NodeCallers>, home: Dispatcher) -> Arc<Self> {
         Arc::new(Self {
-            callers: Arc::new(NodeCallers::new(Arc::clone(runtime))),
+            callers,
             home,
-            services,
+            services: Mutex::default(),
             bindings: Mutex::default(),
             schema_changed: Arc::default(),
         })

@@ -312,8 +312,6 @@ pub(super) struct Handlers {
     changes: watch::Sender<u64>,
     /// Rules of edges, initially those of the configuration.
     edge_rules: RwLock<BTreeMap<EdgeName, EdgeRule>>,
-    /// It is never locked together with the rules.
-    delivery_overlay: Mutex<delivery::DeliveryOverlay>,
     /// Notified when a handler was loaded, removed, stopped or started, or the delivery of an edge changed.
     switched: Notify,
     /// True once all files that existed at startup are loaded and known to the placement.
@@ -345,7 +343,6 @@ impl Handlers {
         let edge_rules = RwLock::new(config.edges.clone());
         Self {
             edge_rules,
-            delivery_overlay: Mutex::default(),
             runtime: Arc::clone(&node.runtime),
             config,
             sections: Arc::new(sections),

@@ -14,7 +14,8 @@ mod given_files;
 mod initial_scan;
 mod inventory;
 mod listeners;
-mod overlay;
+mod side;
+mod sides;
 pub(crate) mod up;
 
 use std::path::{Path, PathBuf};
@@ -25,7 +26,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use cleave_api::access::Access;
 use cleave_api::serve_ui;
-use cleave_broker::queue::{ConsumerConfig, Consumers, QueueEdge, ScheduleRunner};
+use cleave_broker::queue::{ConsumerConfig, Consumers, ScheduleRunner};
 use cleave_call::dispatch::Dispatcher;
 use cleave_call::telemetry::Sampler;
 use cleave_cluster_store::ClusterStore;
@@ -33,8 +34,8 @@ use cleave_common::clock::Clock;
 use cleave_common::console::print_line;
 use cleave_common::shutdown::Tasks;
 use cleave_common::shutdown_signals::ShutdownSignals;
-use cleave_ingress::{IngressRoutes, Listener, WebsocketService, serve_ingress};
-use cleave_placement::{ChildEvent, PlacementController};
+use cleave_ingress::{IngressRoutes, Listener, serve_ingress};
+use cleave_placement::PlacementController;
 use cleave_protocol::NodeName;
 use cleave_protocol::api::placement::Placement;
 use cleave_protocol::control::Control;
@@ -154,9 +155,7 @@ pub(super) struct Home {
     stores: Stores,
     sampler: Arc<Sampler>,
     edges: Arc<Edges>,
-    queue_edge: Arc<QueueEdge>,
-    websockets: Arc<WebsocketService>,
-    program_outputs: Arc<cleave_api::ProgramOutputs>,
+    services: Arc<Services>,
     ingress_routes: IngressRoutes,
     local_node: Arc<LocalNode>,
     handlers: Arc<Handlers>,
@@ -214,10 +213,7 @@ impl Home {
         stores.recorder.hide_secrets(settings.secrets());
         let listener_tasks = Tasks::new();
         let edges = Arc::new(Edges::new(clock.clone()));
-        let services = Services::new(data, &config, &stores, settings);
-        let queue_edge = Arc::clone(&services.queued_edges);
-        let websockets = Arc::clone(&services.websockets);
-        let program_outputs = Arc::clone(&services.program_outputs);
+        let services = Arc::new(Services::new(data, &config, &stores, settings));
         let sections = SectionReader::new(data, &config, &services, &stores.recorder);
         let cluster_config = ClusterConfig {
             data,
@@ -228,7 +224,7 @@ impl Home {
             edges: &edges,
             tasks: &background_tasks,
         };
-        let cluster = match cluster_config.start(services, placement) {
+        let cluster = match cluster_config.start(&services, placement) {
             Ok(cluster) => cluster,
             Err(error) => {
                 stores.close().await;
@@ -264,9 +260,7 @@ impl Home {
             background_tasks,
             stores,
             edges,
-            queue_edge,
-            websockets,
-            program_outputs,
+            services,
             local_node: cluster.local_node,
             nodes: cluster.nodes,
             placement: cluster.placement,
@@ -278,17 +272,13 @@ impl Home {
             start_id: format!("{:032x}", rand::random::<u128>()),
             is_ready: AtomicBool::new(false),
         });
-        home.start_loops(cluster.control_messages, cluster.child_events);
+        home.start_loops(cluster.control_messages);
         Ok(home)
     }
 
-    /// Starts the loops of the queues and edges, and those for messages and events of children. They end with the
+    /// Starts the loops of the queues and edges, and that for messages of children. They end with the
     /// background tasks. Messages that children sent before their exit are handled first.
-    fn start_loops(
-        self: &Arc<Self>,
-        mut inbox: mpsc::Receiver<(NodeName, Control)>,
-        mut child_events: mpsc::Receiver<ChildEvent>,
-    ) {
+    fn start_loops(self: &Arc<Self>, mut inbox: mpsc::Receiver<(NodeName, Control)>) {
         self.stores.queues.spawn_sweeper(&self.background_tasks);
         self.stores.queues.spawn_outbox(&self.background_tasks);
         self.stores.spawn_monitor(&self.background_tasks);
@@ -312,13 +302,6 @@ impl Home {
         self.background_tasks
             .for_api()
             .spawn("usage", ended.run_until_cancelled_owned(sampling));
-        let nodes = Arc::clone(&self.nodes);
-        let ended = self.background_tasks.token();
-        self.background_tasks.spawn("children", async move {
-            while let Some(Some(event)) = ended.run_until_cancelled(child_events.recv()).await {
-                nodes.handle_child(event).await;
-            }
-        });
     }
 
     fn handle_control(&self, node: &NodeName, mut message: Control) {
@@ -368,16 +351,12 @@ impl Home {
         let folder_path = self.handlers_folder();
         let mut folder = Folder::open(&folder_path)
             .with_context(|| format!("cannot watch `{}`", folder_path.display()))?;
-        let context = self.api_context();
+        let (ingress_context, context) = self.listener_contexts();
         // The listeners start first. While handlers load, the UI shows the progress, and the ingress replies that the
         // node is starting.
         self.listener_tasks.spawn(
             "ingress",
-            serve_ingress(
-                ingress,
-                self.ingress_context(&context),
-                self.listener_tasks.clone(),
-            ),
+            serve_ingress(ingress, ingress_context, self.listener_tasks.clone()),
         );
         self.listener_tasks
             .spawn("ui", serve_ui(ui, context, self.listener_tasks.clone()));
@@ -482,9 +461,7 @@ impl Home {
                     changed = placement.changed() => {
                         if changed.is_err() { return }
                         home.consumers.routes_changed();
-                        let status = home.placement.status();
-                        let is_of_experiment = home.placement.is_of_experiment(status.actual_generation);
-                        event_logger.observe(&status, is_of_experiment, &home.nodes.event_log);
+                        event_logger.observe(&home.placement.status(), &home.nodes.event_log);
                     }
                 }
                 home.handlers.notify_changed();

@@ -18,6 +18,7 @@
 //! - a database migrates: `databases/migrations.rs` has the rule, and `handler-sql/src/migrations/plan.rs` chooses the
 //!   files.
 //! - an edge policy reaches the nodes: `config/src/policies.rs`, then `policies/resolve.rs`.
+//! - a side of an experiment runs: `home/sides.rs`, then `home/side.rs`.
 //! - a canary starts and ends: `home/api_backend/canaries.rs`.
 //! - a process starts on another machine: `cluster/machines/process.rs` on the home node, `agent/processes.rs` on the
 //!   machine.

@@ -59,11 +59,12 @@ impl LocalNode {
         router: Arc<Router>,
         local: Dispatcher,
         quic: Arc<PeerTransport>,
+        grpc_services: Arc<GrpcServices>,
         tasks: &Tasks,
     ) -> Arc<Self> {
         Arc::new(Self {
             node: quic.node().clone(),
-            grpc_services: GrpcServices::new(&runtime, Arc::clone(&router) as _),
+            grpc_services,
             runtime,
             router,
             quic,
@@ -233,6 +234,7 @@ impl LocalNode {
             return self.local_target(config);
         }
 
+        let config = &self.transport_with(&route.name, config);
         let client = self.quic.client_with_transport(
             config.between_nodes,
             config.emulation,
@@ -244,6 +246,18 @@ impl LocalNode {
         Target {
             dispatcher: client,
             transport: transport.transport(),
+        }
+    }
+
+    /// Calls between home and `side-N.home` stand for calls within one process, so they get the cheapest transport.
+    fn transport_with(&self, node: &NodeName, config: &TransportConfig) -> TransportConfig {
+        if node.without_side() != self.node.without_side() {
+            return *config;
+        }
+
+        TransportConfig {
+            between_nodes: TransportChoice::Uds,
+            ..TransportConfig::default()
         }
     }
 

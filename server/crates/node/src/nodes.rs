@@ -33,7 +33,6 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 
 use self::encoded_routes::EncodedRoutes;
-pub(crate) use self::faults::CoveringFault;
 use self::instance_totals::{CreatedInstances, InstanceTotals};
 use self::replies::{ExpectedReply, FailedHandlers, PendingReplies};
 use super::event_log::EventLog;
@@ -62,13 +61,13 @@ struct ChildState {
 pub(super) struct NodeRegistry {
     pub(super) local_node: Arc<LocalNode>,
     pub(super) authority: Arc<CertificateAuthority>,
-    children: Children,
+    pub(super) children: Children,
     /// Home's address for other machines. Without one, all nodes are on loopback.
     pub(super) cluster_address: Option<SocketAddr>,
     /// The other machines, if this home has a cluster.
-    machines: Option<Arc<MachineRegistry>>,
+    pub(super) machines: Option<Arc<MachineRegistry>>,
     cache: PathBuf,
-    sockets: PathBuf,
+    pub(super) sockets: PathBuf,
     sampling: String,
     arguments: bool,
     pub(super) started_unix_ms: u64,

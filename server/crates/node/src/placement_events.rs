@@ -13,17 +13,13 @@ pub(super) struct PlacementEventLogger {
 }
 
 impl PlacementEventLogger {
-    /// Records changes since the last call. `is_of_experiment` is true if one has caused the active placement.
-    pub(super) fn observe(&mut self, status: &PlacementStatus, is_of_experiment: bool, event_log: &EventLog) {
+    /// Records changes since the last call.
+    pub(super) fn observe(&mut self, status: &PlacementStatus, event_log: &EventLog) {
         if status.actual_generation > self.logged_generation {
             self.logged_generation = status.actual_generation;
             let placement = status.actual.mode_and_transport();
             let text = format!("placement {} ({placement}) is active", self.logged_generation);
-            if is_of_experiment {
-                event_log.add_experiment_placement(status.actual.has_emulation());
-            } else {
-                event_log.record_cluster(EventKind::Placed, text);
-            }
+            event_log.record_cluster(EventKind::Placed, text);
         }
         if status.error != self.logged_error {
             self.logged_error.clone_from(&status.error);
@@ -63,11 +59,11 @@ mod tests {
             without_machine: Vec::new(),
             error: None,
         };
-        logger.observe(&status, false, &event_log);
-        logger.observe(&status, false, &event_log);
+        logger.observe(&status, &event_log);
+        logger.observe(&status, &event_log);
         (status.generation, status.error) = (3, Some("no room".to_owned()));
-        logger.observe(&status, false, &event_log);
-        logger.observe(&status, false, &event_log);
+        logger.observe(&status, &event_log);
+        logger.observe(&status, &event_log);
         let page = event_log.page(&EventLogQuery::default());
         let texts: Vec<&str> = page.items.iter().map(|entry| entry.text.as_str()).collect();
         assert_eq!(

@@ -7,6 +7,7 @@ mod activity;
 mod constants;
 mod resolve;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,10 +31,10 @@ pub use self::resolve::{ResolvedPolicies, resolve_policies};
 use crate::handlers::Handlers;
 use crate::nodes::NodeRegistry;
 use crate::queued_edges::{edge_timeouts, resolve_queued_edges};
-use cleave_config::{Config, EdgeName, PolicySwitches};
+use cleave_config::{Config, EdgeName, EdgeRule, PolicySwitches};
 
 /// Maximum time for all nodes to apply a change, which waits for a change of the placement that is in progress.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const APPLY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The policies of a home node.
 pub(crate) struct HomePolicies {
@@ -41,8 +42,6 @@ pub(crate) struct HomePolicies {
     handlers: Arc<Handlers>,
     nodes: Arc<NodeRegistry>,
     switches: Mutex<PolicySwitches>,
-    /// Whether an experiment has turned the policies on or off. It is locked after the switches.
-    overlay: Mutex<Option<bool>>,
     pub(crate) route_limits: Arc<RouteLimits>,
     activity: Mutex<Activity>,
 }
@@ -54,43 +53,29 @@ impl HomePolicies {
             handlers: Arc::clone(handlers),
             nodes: Arc::clone(nodes),
             switches: Mutex::new(config.policies),
-            overlay: Mutex::default(),
             route_limits: Arc::new(config.route_limits()),
             activity: Mutex::default(),
         }
     }
 
-    /// Turns the policies on or off for an experiment, or returns to the operator's setting.
-    pub(crate) fn cover(&self, is_enabled: Option<bool>) {
-        let switches = self.switches.lock();
-        if std::mem::replace(&mut *self.overlay.lock(), is_enabled) != is_enabled {
-            self.route_limits
-                .set_enabled(is_enabled.unwrap_or(switches.is_enabled));
-            self.handlers.notify_switched();
-        }
-    }
-
-    fn active_switches(&self) -> PolicySwitches {
-        let switches = *self.switches.lock();
-        PolicySwitches {
-            is_enabled: self.overlay.lock().unwrap_or(switches.is_enabled),
-            ..switches
-        }
+    /// Returns true if the operator has the policies on.
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.switches.lock().is_enabled
     }
 
     /// Fits the policies of the edges to the current handlers.
-    pub(crate) fn resolve(&self) -> ResolvedPolicies {
+    pub(crate) fn resolve(&self, rules: &BTreeMap<EdgeName, EdgeRule>) -> ResolvedPolicies {
         resolve_policies(
             &self.config,
-            &self.handlers.edge_rules(),
+            rules,
             &self.handlers.artifacts(),
             &self.handlers.wiring(),
         )
     }
 
     /// Returns the policies that the nodes must apply.
-    pub(crate) fn for_nodes(&self, resolved: ResolvedPolicies) -> Policies {
-        let PolicySwitches { is_enabled, defaults } = self.active_switches();
+    pub(crate) fn for_nodes(&self, resolved: ResolvedPolicies, is_enabled: bool) -> Policies {
+        let defaults = self.switches.lock().defaults;
         Policies {
             canaries: Vec::new(),
             ingress_routes: Vec::new(),
@@ -128,11 +113,12 @@ impl HomePolicies {
 
 impl PolicyApi for HomePolicies {
     fn settings(&self) -> PolicySettings {
-        let PolicySwitches { is_enabled, defaults } = self.active_switches();
-        let mut problems = self.resolve().problems;
-        let rules = self.handlers.edge_rules().into_iter();
+        let PolicySwitches { is_enabled, defaults } = *self.switches.lock();
+        let rules = self.handlers.edge_rules();
+        let mut problems = self.resolve(&rules).problems;
         let artifacts = self.handlers.artifacts();
         let edges = rules
+            .into_iter()
             // A configuration can have many timeouts for handlers that are not deployed, such as those of the labs.
             .filter(|(edge, rule)| {
                 !rule.policy.is_empty() || edge.caller.is_reserved() || artifacts.contains_key(&edge.caller)
@@ -156,7 +142,6 @@ impl PolicyApi for HomePolicies {
         let wait_ms_max = change.wait_ms_max;
         (wait_ms_max.map(|ms| check_range("wait_ms_max", ms, DURATIONS_MS))).transpose()?;
         let mut switches = self.switches.lock();
-        *self.overlay.lock() = None;
         let PolicySwitches { is_enabled, defaults } = &mut *switches;
         for (subject, switch, wanted) in [
             ("policies are", &mut *is_enabled, change.enabled),
@@ -245,9 +230,10 @@ impl PolicyApi for HomePolicies {
         let waiting = async move {
             loop {
                 // Resolved each time, because handlers and policies can change again meanwhile.
-                let wanted = self.for_nodes(self.resolve());
-                let timeouts = edge_timeouts(&self.handlers);
-                let queued = resolve_queued_edges(&self.handlers).edges;
+                let rules = self.handlers.edge_rules();
+                let wanted = self.for_nodes(self.resolve(&rules), self.is_enabled());
+                let timeouts = edge_timeouts(&self.handlers, &rules);
+                let queued = resolve_queued_edges(&self.handlers, &rules).edges;
                 let is_applied = {
                     // Canaries come with the placement.
                     let routes = applied.borrow_and_update();

@@ -41,16 +41,7 @@ pub(super) struct QueuedEdges {
 }
 
 /// Resolves the queued edges of all callers. An edge needs no provider: its messages wait until there is one.
-pub(super) fn resolve_queued_edges(handlers: &Handlers) -> QueuedEdges {
-    let routed = resolve_rules(handlers, &handlers.edge_rules());
-    QueuedEdges {
-        edges: routed.edges,
-        problems: routed.problems,
-        ..resolve_rules(handlers, &handlers.edge_rules_of_consumers())
-    }
-}
-
-fn resolve_rules(handlers: &Handlers, rules: &BTreeMap<EdgeName, EdgeRule>) -> QueuedEdges {
+pub(super) fn resolve_queued_edges(handlers: &Handlers, rules: &BTreeMap<EdgeName, EdgeRule>) -> QueuedEdges {
     let mut queued = QueuedEdges::default();
     for (name, rule) in rules.iter().filter(|(_, rule)| rule.via == Delivery::Queue) {
         let caller = &name.caller;
@@ -145,11 +136,10 @@ pub(super) fn check(
 }
 
 /// Returns the configured timeouts of direct edges. Guests cannot set a timeout themselves.
-pub(super) fn edge_timeouts(handlers: &Handlers) -> Vec<EdgeTimeout> {
-    let rules = handlers.edge_rules();
+pub(super) fn edge_timeouts(handlers: &Handlers, rules: &BTreeMap<EdgeName, EdgeRule>) -> Vec<EdgeTimeout> {
     let resolution = handlers.resolution();
     let timeout = |(caller, interface): &(HandlerName, InterfaceName)| {
-        let (_, rule) = EdgeName::find_rule(&rules, caller, interface)?;
+        let (_, rule) = EdgeName::find_rule(rules, caller, interface)?;
         Some(EdgeTimeout {
             caller: caller.clone(),
             interface: interface.clone(),
@@ -158,7 +148,7 @@ pub(super) fn edge_timeouts(handlers: &Handlers) -> Vec<EdgeTimeout> {
     };
     // Requests to other handlers are not imports of theirs.
     let http = http_call::interface();
-    let http_rules = rules.keys().filter(|edge| edge.is_applied(&rules, http));
+    let http_rules = rules.keys().filter(|edge| edge.is_applied(rules, http));
     let http_edges: Vec<_> = http_rules
         .map(|edge| (edge.caller.clone(), http.clone()))
         .collect();

@@ -24,6 +24,7 @@ use super::stores::Stores;
 pub(super) type FileOwners = Arc<RwLock<BTreeMap<HandlerName, HandlerName>>>;
 
 /// Serves the calls of the reserved handlers `state` and `queue`.
+#[derive(Clone)]
 pub(super) struct Services {
     /// Each service with the name of its interface.
     services: Vec<(&'static str, Dispatcher)>,
@@ -74,6 +75,26 @@ impl Services {
             settings,
             queue,
             owners: FileOwners::default(),
+        }
+    }
+
+    /// Returns the services of an experiment's side. It shares the state and the objects, but has data folders of its
+    /// own, and cannot send to the WebSocket connections of real users.
+    pub(super) fn of_side(&self, settings: SettingsDispatch, websockets: &Arc<WebsocketService>) -> Self {
+        let settings = Arc::new(settings);
+        let services = self.services.iter().map(|(name, shared)| {
+            let service = match *name {
+                builtin::settings::INTERFACE => Arc::clone(&settings) as Dispatcher,
+                builtin::websocket::INTERFACE => Arc::clone(websockets) as Dispatcher,
+                _ => Arc::clone(shared),
+            };
+            (*name, service)
+        });
+        Self {
+            services: services.collect(),
+            websockets: Arc::clone(websockets),
+            settings,
+            ..self.clone()
         }
     }
 }

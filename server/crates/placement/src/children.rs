@@ -257,6 +257,11 @@ impl Children {
         Ok(child)
     }
 
+    /// Stops all children for good, also those that are starting. Returns false if some have not ended in time.
+    pub async fn stop_all(&self, within: Duration) -> bool {
+        self.tasks.drain(within).await.is_ok()
+    }
+
     fn next_incarnation(&self, node: &NodeName) -> u64 {
         let before_first = incarnation(self.epoch, 0);
         let mut incarnations = self.incarnations.lock();

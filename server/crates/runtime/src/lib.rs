@@ -190,9 +190,33 @@ impl Runtime {
             host::linker(executor.engine(), EngineKind::Sync, link_rarely_used).map_err(Error::Engine)?;
         // Fails if no instance has ever had a folder.
         let _ = host::filesystem::remove_abandoned(cache.directory());
+        Ok(Self::with_engine(
+            executor,
+            cache,
+            base,
+            link_rarely_used,
+            router,
+            recorder,
+        ))
+    }
+
+    /// Creates another runtime without handlers. It shares the engine, which reserves terabytes of address space.
+    pub fn sibling(&self, router: Dispatcher, recorder: Arc<Recorder>) -> Self {
+        let (executor, cache, base) = (Arc::clone(&self.executor), self.cache.clone(), self.base.clone());
+        Self::with_engine(executor, cache, base, self.link_rarely_used, router, recorder)
+    }
+
+    fn with_engine(
+        executor: Arc<Executor>,
+        cache: CodeCache,
+        base: Linker<StoreState>,
+        link_rarely_used: host::Link,
+        router: Dispatcher,
+        recorder: Arc<Recorder>,
+    ) -> Self {
         let clock = recorder.clock().clone();
         let markers = Markers::new(cache.directory());
-        Ok(Self {
+        Self {
             executor,
             cache,
             component_store: None,
@@ -212,7 +236,7 @@ impl Runtime {
             faults: Arc::default(),
             shedding: Arc::default(),
             pools: Arc::default(),
-        })
+        }
     }
 
     /// Shares the injected faults with the router of this node. Call it before the first deployment.

@@ -1,12 +1,13 @@
-//! `experiments`: the lease of a running experiment, and its overlay.
+//! `experiments`: the lease of a running experiment, and its sides.
 
 use axum::Json;
-use cleave_protocol::api::experiments::{Experiment, ExperimentProgress, NewExperiment, Overlay};
-use cleave_protocol::api::placement::Accepted;
+use cleave_protocol::api::Page;
+use cleave_protocol::api::experiments::{Experiment, ExperimentProgress, NewExperiment, Overlay, Side};
+use cleave_protocol::api::faults::HandlerFault;
 use http::StatusCode;
 
 use super::extract::{JsonBody, PathParam};
-use super::{AppState, JsonResult, faults};
+use super::{AppState, JsonResult, faults, single_page};
 use crate::ApiError;
 
 pub(super) async fn begin(
@@ -28,15 +29,20 @@ pub(super) async fn set_overlay(
     app: AppState,
     PathParam(id): PathParam<String>,
     JsonBody(overlay): JsonBody<Overlay>,
-) -> Result<(StatusCode, Json<Accepted>), ApiError> {
-    faults::check(&app, overlay.fault.as_slice())?;
-    let accepted = app.experiments.set_overlay(&id, overlay).await?;
-    if !app.policies.wait_until_applied().await {
-        return Err(ApiError::unavailable(
-            "not all nodes have confirmed the settings of the experiment; see `cleave node ls`",
-        ));
-    }
-    Ok((StatusCode::ACCEPTED, Json(accepted)))
+) -> Result<(StatusCode, Json<Side>), ApiError> {
+    // Only the side knows its replicas.
+    let fault = overlay.fault.clone().map(|fault| HandlerFault {
+        replica: None,
+        ..fault
+    });
+    faults::check(&app, fault.as_slice())?;
+
+    let side = app.experiments.set_overlay(&id, overlay).await?;
+    Ok((StatusCode::ACCEPTED, Json(side)))
+}
+
+pub(super) async fn sides(app: AppState, PathParam(id): PathParam<String>) -> JsonResult<Page<Side>> {
+    app.experiments.sides(&id).map(single_page)
 }
 
 pub(super) async fn end(app: AppState, PathParam(id): PathParam<String>) -> JsonResult<Experiment> {

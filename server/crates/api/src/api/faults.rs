@@ -49,12 +49,10 @@ pub(super) async fn post(
 async fn inject(app: &AppState, faults: Vec<HandlerFault>) -> Result<(), ApiError> {
     check(app, &faults)?;
 
-    // The overlay goes first, or its end would take the operator's new fault along.
     let targets = Vec::from_iter(faults.iter().map(|fault| format!("`{}`", fault.target())));
     if !targets.is_empty() {
         app.experiments
             .note_change(&format!("a fault was injected into {}", targets.join(", ")));
-        app.experiments.lifted().await;
     }
     app.home.set_faults(faults).await;
     Ok(())

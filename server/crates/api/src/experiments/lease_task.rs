@@ -1,4 +1,4 @@
-//! The task of a lease: sets its overlays, watches its expiry and the deployed handlers, and cleans up at its end.
+//! The task of a lease: starts and changes its sides, watches its expiry and the deployed handlers, and cleans up at its end.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use cleave_placement::Inventory;
 use cleave_protocol::HandlerName;
-use cleave_protocol::api::experiments::{Experiment, LEASE_MS, Overlay};
+use cleave_protocol::api::experiments::{Experiment, LEASE_MS};
 use cleave_protocol::format::{age, plural};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::{ExperimentHost, Experiments, Lease, OverlayRequest, Stage};
 
@@ -49,9 +50,7 @@ impl Experiments {
         let shutdown = self.tasks.token();
         let own = Arc::clone(&lease);
         self.tasks.spawn("experiment", async move {
-            if shutdown.run_until_cancelled(task.run(event)).await.is_none() {
-                own.note_change("the node was stopped");
-            }
+            task.run(event, shutdown).await;
             unfinished.send_modify(|count| *count -= 1);
             own.advance(Stage::Settled);
         });
@@ -60,17 +59,16 @@ impl Experiments {
 }
 
 impl LeaseTask {
-    async fn run(mut self, event: u64) {
-        self.serve().await;
+    async fn run(mut self, event: u64, shutdown: CancellationToken) {
+        if shutdown.run_until_cancelled(self.serve()).await.is_none() {
+            self.lease.note_change("the node was stopped");
+        }
         self.lease.advance(Stage::Ended);
         drop(self.overlays);
         let text = summary(&self.lease);
 
         if self.lease.is_comparison() {
-            // An empty overlay cannot be invalid.
-            let _ = self.host.set_overlay(Overlay::default()).await;
-            self.lease.advance(Stage::Lifted);
-            self.host.settle().await;
+            self.host.end_sides().await;
         }
         self.host.record_end(event, text);
     }

@@ -122,9 +122,6 @@ impl Experiments {
         if response.status().is_client_error() {
             change.text = None;
         }
-        drop(change);
-
-        self.lifted().await;
         response
     }
 }

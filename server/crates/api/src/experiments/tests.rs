@@ -1,10 +1,14 @@
 //! Leases on a paused clock, with a node that only records what it is told.
 
+use cleave_placement::PlacementController;
+use cleave_protocol::SideId;
+use cleave_protocol::api::placement::Placement;
+
 use super::*;
 
 #[derive(Default)]
 pub(crate) struct RecordingHost {
-    overlay: Mutex<Overlay>,
+    sides: Mutex<Vec<Side>>,
     events: Mutex<Vec<String>>,
 }
 
@@ -15,12 +19,26 @@ impl ExperimentHost for RecordingHost {
         events.len() as u64 - 1
     }
 
-    fn set_overlay(&self, overlay: Overlay) -> BoxFuture<'_, Result<Accepted, ApiError>> {
-        *self.overlay.lock() = overlay;
-        Box::pin(std::future::ready(Ok(Accepted { generation: 1 })))
+    fn set_overlay(&self, overlay: Overlay) -> BoxFuture<'_, Result<Side, ApiError>> {
+        let (placement, _) =
+            PlacementController::channel(Placement::default(), Placement::default(), Inventory::default());
+        let side = Side {
+            name: overlay.side,
+            id: SideId(1),
+            token: String::new(),
+            placement: placement.status(),
+            nodes: Vec::new(),
+        };
+        self.sides.lock().push(side.clone());
+        Box::pin(std::future::ready(Ok(side)))
     }
 
-    fn settle(&self) -> BoxFuture<'_, ()> {
+    fn sides(&self) -> Vec<Side> {
+        self.sides.lock().clone()
+    }
+
+    fn end_sides(&self) -> BoxFuture<'_, ()> {
+        self.sides.lock().clear();
         Box::pin(tokio::time::sleep(Duration::from_millis(10)))
     }
 
@@ -51,7 +69,7 @@ fn without_policies() -> Overlay {
 }
 
 #[tokio::test(start_paused = true)]
-async fn overlay_lasts_as_long_as_its_lease_is_renewed() {
+async fn side_lasts_as_long_as_its_lease_is_renewed() {
     let (experiments, host) = node();
     let id = begin(&experiments, ExperimentKind::Comparison).await.unwrap();
     experiments.set_overlay(&id, without_policies()).await.unwrap();
@@ -59,13 +77,13 @@ async fn overlay_lasts_as_long_as_its_lease_is_renewed() {
         tokio::time::sleep(Duration::from_millis(LEASE_MS - 1)).await;
         assert!(!experiments.renew(&id, "round 1").await.unwrap().has_ended);
     }
-    assert_eq!(*host.overlay.lock(), without_policies());
+    assert_eq!(experiments.sides(&id).unwrap().len(), 1);
     assert_eq!(experiments.running().unwrap().to_string(), "trial: round 1");
 
     tokio::time::sleep(Duration::from_millis(LEASE_MS + 100)).await;
     assert!(experiments.renew(&id, "").await.unwrap().has_ended);
     assert!(experiments.set_overlay(&id, without_policies()).await.is_err());
-    assert_eq!(*host.overlay.lock(), Overlay::default());
+    assert_eq!(host.sides(), []);
     assert_eq!((experiments.running(), *experiments.count().borrow()), (None, 0));
     let events = host.events.lock();
     assert!(
@@ -110,7 +128,7 @@ async fn change_ends_a_comparison_and_is_listed_by_a_load_test() {
         tokio::time::sleep(Duration::from_secs(3)).await;
         experiments.note_change("first");
         experiments.note_change("second");
-        experiments.lifted().await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
 
         let experiment = experiments.renew(&id, "").await.unwrap();
         assert_eq!(
@@ -118,7 +136,7 @@ async fn change_ends_a_comparison_and_is_listed_by_a_load_test() {
             (has_ended, listed)
         );
         assert_eq!(experiment.changes[0].after_ms, 3_000);
-        assert_eq!(*host.overlay.lock(), Overlay::default());
+        assert_eq!(host.sides(), []);
     }
 }
 

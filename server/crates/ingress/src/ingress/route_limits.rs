@@ -58,6 +58,14 @@ impl RouteLimits {
         limits
     }
 
+    /// Returns the same limits, which count requests apart from these.
+    pub fn duplicate(&self) -> Self {
+        let state = self.state.lock();
+        let routes = state.routes.iter();
+        let routes = routes.map(|route| (route.pattern.clone(), route.handler.clone(), route.limit));
+        Self::new(routes, state.is_enabled)
+    }
+
     /// Returns the routes that have a limit.
     pub fn list(&self) -> Vec<RouteLimit> {
         let state = self.state.lock();

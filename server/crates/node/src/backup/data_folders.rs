@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use cleave_common::clock::Clock;
+use cleave_protocol::HandlerName;
 use walkdir::os::unix::MetadataExt as _;
 use walkdir::{Metadata, WalkDir};
 
@@ -18,6 +19,34 @@ use crate::stores::folder_id;
 
 /// Age in seconds from which a further change gives a file another time. Some file systems count whole seconds.
 const SETTLED_S: i64 = 2;
+
+/// Copies of all data folders for the side of an experiment. Dropping it deletes them, which blocks.
+pub(crate) struct FolderCopies(TemporaryFolder);
+
+impl FolderCopies {
+    /// Copies the data folders of a data directory into a new folder. Blocks.
+    pub(crate) fn create(data: &Path, folder: &Path) -> Result<Self> {
+        fs::create_dir_all(folder.parent().unwrap_or(folder))?;
+        let temporary = TemporaryFolder::create(folder.to_owned())?;
+        copy(data, folder, &temporary, &mut Unobserved)?;
+        Ok(Self(temporary))
+    }
+
+    /// Returns the path of a handler's folder.
+    pub(crate) fn path(&self, handler: &HandlerName) -> PathBuf {
+        self.0.0.join(DATA_FOLDERS).join(handler.as_str())
+    }
+}
+
+struct Unobserved;
+
+impl Progress for Unobserved {
+    fn begin(&mut self, _: &str, _: u64) {}
+
+    fn advance(&mut self, _: u64) -> io::Result<()> {
+        Ok(())
+    }
+}
 
 /// Copies all data folders of a data directory to the same place in `copies`.
 pub(super) fn copy(

@@ -10,20 +10,10 @@ use cleave_protocol::{EdgePattern, HandlerName, InterfaceName, InvalidInput, Kno
 use super::Handlers;
 use crate::queued_edges;
 
-/// The deliveries of experiments.
-#[derive(Debug, Default)]
-pub(super) struct DeliveryOverlay {
-    current: Vec<EdgeDelivery>,
-    /// Edges that any experiment has queued. They keep their consumers, so that no message of theirs is left behind.
-    once_queued: Vec<EdgeDelivery>,
-}
-
-/// A delivery that is possible for an edge.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// An edge for which a delivery is possible, with the import of its caller.
 struct EdgeDelivery {
     edge: EdgeName,
     import: InterfaceName,
-    via: Delivery,
 }
 
 impl Handlers {
@@ -44,22 +34,21 @@ impl Handlers {
 
     /// Returns the current rules of all edges that have one.
     pub(crate) fn edge_rules(&self) -> BTreeMap<EdgeName, EdgeRule> {
-        let current = self.delivery_overlay.lock().current.clone();
-        self.edge_rules_with(&current)
+        self.edge_rules.read().clone()
     }
 
-    /// Returns the rules in which every edge is queued whose messages need a consumer.
-    pub(crate) fn edge_rules_of_consumers(&self) -> BTreeMap<EdgeName, EdgeRule> {
-        let once_queued = self.delivery_overlay.lock().once_queued.clone();
-        self.edge_rules_with(&once_queued)
-    }
-
-    fn edge_rules_with(&self, deliveries: &[EdgeDelivery]) -> BTreeMap<EdgeName, EdgeRule> {
-        let mut rules = self.edge_rules.read().clone();
-        for EdgeDelivery { edge, import, via } in deliveries {
-            set_via(&mut rules, edge, import, *via);
+    /// Returns the rules with the deliveries of an experiment's side.
+    pub(crate) fn edge_rules_with(
+        &self,
+        deliveries: &BTreeMap<EdgePattern, Delivery>,
+    ) -> Result<BTreeMap<EdgeName, EdgeRule>, InvalidInput> {
+        let mut rules = self.edge_rules();
+        for (edge, via) in deliveries {
+            let checked = self.check_delivery(edge, *via);
+            let EdgeDelivery { edge, import } = checked.map_err(|rejection| invalid!("{rejection}"))?;
+            set_via(&mut rules, &edge, &import, *via);
         }
-        rules
+        Ok(rules)
     }
 
     /// Changes the rules until the home node restarts, and passes them on.
@@ -81,31 +70,10 @@ impl Handlers {
     /// Changes the delivery of an edge until the home node restarts. Messages that already wait are delivered when the
     /// edge is queued again.
     pub(crate) fn set_delivery(&self, edge: &EdgePattern, via: Delivery) -> Result<(), Rejection> {
-        let EdgeDelivery { edge, import, .. } = self.check_delivery(edge, via)?;
+        let EdgeDelivery { edge, import } = self.check_delivery(edge, via)?;
         if set_via(&mut self.edge_rules.write(), &edge, &import, via) {
             tracing::info!(edge = %edge, "calls of `{edge}` now use a {}", via.as_str());
             self.notify_changed();
-            self.switched.notify_one();
-        }
-        Ok(())
-    }
-
-    /// Replaces the deliveries of an experiment, which lie over the rules.
-    pub(crate) fn cover_deliveries(&self, via: &BTreeMap<EdgePattern, Delivery>) -> Result<(), InvalidInput> {
-        let check = |(edge, via): (&EdgePattern, &Delivery)| {
-            self.check_delivery(edge, *via)
-                .map_err(|rejection| invalid!("{rejection}"))
-        };
-        let wanted: Vec<EdgeDelivery> = via.iter().map(check).collect::<Result<_, _>>()?;
-
-        let mut overlay = self.delivery_overlay.lock();
-        for queued in wanted.iter().filter(|delivery| delivery.via == Delivery::Queue) {
-            if !overlay.once_queued.contains(queued) {
-                overlay.once_queued.push(queued.clone());
-            }
-        }
-        if overlay.current != wanted {
-            overlay.current = wanted;
             self.switched.notify_one();
         }
         Ok(())
@@ -122,7 +90,7 @@ impl Handlers {
             let reason = format!("`{edge}` has a policy, which queued calls cannot have");
             return Err(Rejection::new(reason, "remove it with `cleave policy rm`"));
         }
-        Ok(EdgeDelivery { edge, import, via })
+        Ok(EdgeDelivery { edge, import })
     }
 }
 

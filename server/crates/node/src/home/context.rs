@@ -3,24 +3,38 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use cleave_api::RecentRequests;
 use cleave_api::experiments::Experiments;
 use cleave_api::load_tests::LoadTests;
 
 use super::Home;
-use super::overlay::HomeOverlay;
+use super::sides::HomeSides;
 
 impl Home {
-    /// Returns the shared state of the ingress, which has the same view of home as the API.
-    pub(super) fn ingress_context(&self, api: &cleave_api::Context) -> Arc<cleave_ingress::Context> {
+    /// Returns the shared state of the ingress and that of the API, which have the same view of home.
+    pub(super) fn listener_contexts(
+        self: &Arc<Self>,
+    ) -> (Arc<cleave_ingress::Context>, Arc<cleave_api::Context>) {
+        let recent_requests = Arc::default();
+        let ingress = self.ingress_context(&recent_requests);
+        let api = self.api_context(&ingress, recent_requests);
+        (ingress, api)
+    }
+
+    fn ingress_context(
+        self: &Arc<Self>,
+        recent_requests: &Arc<RecentRequests>,
+    ) -> Arc<cleave_ingress::Context> {
         Arc::new(cleave_ingress::Context {
-            router: Arc::clone(&api.router),
-            recorder: Arc::clone(&api.recorder),
-            sampler: Arc::clone(&api.sampler),
-            queues: api.queues.clone(),
-            home: Arc::clone(&api.home) as _,
-            websockets: Arc::clone(&api.websockets),
-            call_tokens: Arc::clone(&api.call_tokens),
-            served_pages: Arc::clone(&api.recent_requests) as _,
+            router: Arc::clone(&self.local_node.router),
+            recorder: Arc::clone(&self.stores.recorder),
+            sampler: Arc::clone(&self.sampler),
+            queues: self.stores.queues.clone(),
+            home: Arc::clone(self) as _,
+            websockets: Arc::clone(&self.services.websockets),
+            call_tokens: Arc::default(),
+            served_pages: Arc::clone(recent_requests) as _,
+            sides: Default::default(),
             websocket_guards: self.config.websocket_guards.clone(),
             ingress_routes: self.ingress_routes.clone(),
             admission: cleave_ingress::Admission::new(Arc::clone(&self.policies.route_limits)),
@@ -32,8 +46,11 @@ impl Home {
         })
     }
 
-    /// Returns the shared state of the API.
-    pub(super) fn api_context(self: &Arc<Self>) -> Arc<cleave_api::Context> {
+    fn api_context(
+        self: &Arc<Self>,
+        ingress: &Arc<cleave_ingress::Context>,
+        recent_requests: Arc<RecentRequests>,
+    ) -> Arc<cleave_api::Context> {
         let project = self.config.resolve_path(Path::new(""));
 
         Arc::new(cleave_api::Context {
@@ -51,12 +68,12 @@ impl Home {
                 self.listener_tasks.clone(),
             ),
             experiments: Experiments::new(
-                Arc::new(HomeOverlay::new(self)),
+                Arc::new(HomeSides::new(self, ingress)),
                 self.placement.routed(),
                 &self.listener_tasks,
             ),
-            call_tokens: Arc::default(),
-            recent_requests: Arc::default(),
+            call_tokens: Arc::clone(&ingress.call_tokens),
+            recent_requests,
             ingress_routes: self.ingress_routes.clone(),
             recording: self.data.join(crate::dev::RECORDING_LINK),
             logs: self.stores.logs.clone(),
@@ -68,8 +85,8 @@ impl Home {
             machines: self.machines.clone().map(|machines| machines as _),
             access: Arc::clone(&self.access),
             otlp: Arc::clone(&self.otlp.receiver),
-            websockets: Arc::clone(&self.websockets),
-            program_outputs: Arc::clone(&self.program_outputs),
+            websockets: Arc::clone(&self.services.websockets),
+            program_outputs: Arc::clone(&self.services.program_outputs),
             tasks: self.listener_tasks.clone(),
         })
     }

@@ -165,8 +165,9 @@ impl Home {
         for warning in self.handlers.resolve_edge_rules(&known_edges) {
             tracing::warn!("{warning}");
         }
-        let queued = resolve_queued_edges(&self.handlers).problems.into_iter();
-        let edges = queued.chain(self.policies.resolve().problems);
+        let rules = self.handlers.edge_rules();
+        let queued = resolve_queued_edges(&self.handlers, &rules).problems.into_iter();
+        let edges = queued.chain(self.policies.resolve(&rules).problems);
         let mut problems =
             Vec::from_iter(edges.map(|(edge, reason)| self.config.edge_problem(&edge, &known_edges, reason)));
         let unknown = resolve_affinities(&self.config, &self.handlers).unknown_parameters;

@@ -118,13 +118,14 @@ impl Home {
             warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         }
 
-        let queued = resolve_queued_edges(&self.handlers);
-        let policies = self.policies.resolve();
+        let rules = self.handlers.edge_rules();
+        let queued = resolve_queued_edges(&self.handlers, &rules);
+        let policies = self.policies.resolve(&rules);
         let problems = queued.problems.iter().map(|(edge, reason)| (edge, reason));
         for (edge, reason) in problems.chain(&policies.problems) {
             tracing::error!("{}", self.config.edge_problem(edge, &edges, reason.clone()));
         }
-        self.queue_edge.set_edges(queued.settings);
+        self.services.queued_edges.set_edges(queued.settings);
         {
             let mut exports = self.local_node.built_in_exports.lock();
             *exports = built_in_exports();
@@ -142,8 +143,8 @@ impl Home {
             edges,
             affinities: affinities.routes,
             queued: queued.edges,
-            edge_timeouts: edge_timeouts(&self.handlers),
-            policies: self.policies.for_nodes(policies),
+            edge_timeouts: edge_timeouts(&self.handlers, &rules),
+            policies: self.policies.for_nodes(policies, self.policies.is_enabled()),
             ..self.handlers.inventory()
         };
         add_canaries(&mut inventory, canaries);

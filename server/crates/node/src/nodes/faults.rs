@@ -17,21 +17,13 @@ use tokio_util::sync::DropGuard;
 use super::NodeRegistry;
 use super::replies::ExpectedReply;
 
-/// The fault of an experiment.
-pub(crate) struct CoveringFault {
-    own: HandlerFault,
-    /// The operator's fault with the same target, with the time that it had left at `since`.
-    covered: Option<HandlerFault>,
-    since: Instant,
-}
-
 impl NodeRegistry {
     /// Returns home's own faults, of which the other nodes get copies.
     pub(crate) fn faults(&self) -> &Faults {
         self.local_node.router.faults()
     }
 
-    /// Returns true if an operator or an experiment has injected a fault since the start.
+    /// Returns true if a fault was injected since the start.
     pub(crate) fn has_had_faults(&self) -> bool {
         self.has_had_faults.load(Ordering::Relaxed)
     }
@@ -63,46 +55,21 @@ impl NodeRegistry {
         self.end_faults("removed", |fault, _| is_selected(fault)).await
     }
 
-    /// Replaces the fault of an experiment, without events. The operator's fault below it returns for its remaining
-    /// time, unless the operator has ended the faults of that target.
-    pub(crate) async fn cover_fault(
-        self: &Arc<Self>,
-        earlier: Option<CoveringFault>,
-        new: Option<HandlerFault>,
-    ) -> Option<CoveringFault> {
-        if earlier.is_none() && new.is_none() {
-            return None;
+    /// Replaces all faults of an experiment's side. Of those with the same target, the last one counts.
+    pub(crate) async fn replace_faults(self: &Arc<Self>, new: Vec<HandlerFault>) {
+        if self.faults().remove(|_, _| true).is_empty() && new.is_empty() {
+            return;
         }
 
         self.note_fault();
-        if let Some(CoveringFault { own, covered, since }) = earlier {
-            let removed = self.faults().remove(|fault, _| fault.target() == own.target());
-            if let Some(mut covered) = covered.filter(|_| !removed.is_empty()) {
-                let passed_ms = since.elapsed().as_millis() as u64;
-                covered.fault.expires_in_ms = covered.fault.expires_in_ms.saturating_sub(passed_ms);
-                self.faults().set(vec![covered]);
-            }
-        }
-        let covering = new.map(|own| {
-            let covered = self
-                .faults()
-                .list()
-                .into_iter()
-                .find(|fault| fault.target() == own.target());
-            self.faults().set(vec![own.clone()]);
-            let since = Instant::now();
-            CoveringFault { own, covered, since }
-        });
-
+        self.faults().set(new);
         self.faults_changed.notify_one();
         self.publish_faults().await;
-        covering
     }
 
     /// Kills a child for an experiment, until the guard is dropped. Returns `None` if it is not running.
     pub(crate) fn keep_down(&self, node: &NodeName) -> Option<DropGuard> {
         self.note_fault();
-        self.event_log.hide_death(node);
         self.child_states.lock().get(node)?.child.as_ref()?.keep_down()
     }
 

@@ -1,0 +1,221 @@
+//! `Side`: one way to run the handlers in an experiment, in processes beside those of the operator.
+//!
+//! A side is a second set of nodes, with its own reconciler, routes, faults and counters. Home runs none of its handlers,
+//! and serves it through another endpoint. It has the handlers and machines of its start, because a change of the operator
+//! ends the experiment.
+
+mod settings;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use cleave_api::ApiError;
+use cleave_call::telemetry::{Recorder, Sampler};
+use cleave_common::error_chain;
+use cleave_common::shutdown::Tasks;
+use cleave_ingress::{RouteLimits, SideIngress, WebsocketService};
+use cleave_placement::PlacementController;
+use cleave_protocol::api::experiments::{self as api, Overlay};
+use cleave_protocol::api::placement::Placement;
+use cleave_protocol::control::Control;
+use cleave_protocol::{NodeName, SideId, Span};
+use cleave_router::RouteTable;
+use cleave_router::edges::Edges;
+use cleave_runtime::host::settings::service::SettingsDispatch;
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+
+use self::settings::{KilledProcess, SideRules};
+use super::Home;
+use crate::backup::data_folders::FolderCopies;
+use crate::cluster::{ClusterConfig, ControlMessages};
+use crate::nodes::NodeRegistry;
+
+/// Folder in the data directory with each side's copies of the data folders.
+pub(super) const FOLDER_COPIES: &str = ".sides";
+/// Time in which the nodes of a side can finish their calls and send their last spans.
+const DRAIN_MAX: Duration = Duration::from_secs(1);
+/// Longest wait for the end of the processes. A frozen one is killed after 3 s.
+const STOP_MAX: Duration = Duration::from_secs(5);
+
+pub(super) struct Side {
+    pub(super) id: SideId,
+    pub(super) name: String,
+    token: String,
+    /// The placement as the experiment has requested it.
+    requested: Option<Placement>,
+    home: Arc<Home>,
+    ingress: Arc<cleave_ingress::Context>,
+    nodes: Arc<NodeRegistry>,
+    placement: PlacementController,
+    route_limits: Arc<RouteLimits>,
+    killed: Mutex<Option<KilledProcess>>,
+    folders: Mutex<Option<FolderCopies>>,
+    tasks: Tasks,
+}
+
+impl Side {
+    /// Starts a side, without waiting for its processes.
+    pub(super) async fn start(
+        home: &Arc<Home>,
+        ingress: &Arc<cleave_ingress::Context>,
+        id: SideId,
+        overlay: &Overlay,
+    ) -> Result<Arc<Self>, ApiError> {
+        settings::check_first(overlay)?;
+        let rules = SideRules::resolve(home, overlay)?;
+        let requested = requested_placement(overlay);
+        let wanted = requested
+            .clone()
+            .unwrap_or_else(|| home.placement.status().desired);
+        let (placement, intake) = home.placement.of_side(id, wanted, rules.inventory.clone())?;
+
+        let failed = |error: anyhow::Error| {
+            let reason = error_chain::describe(&*error);
+            ApiError::unavailable(format!("the side `{}` cannot start: {reason}", overlay.side))
+        };
+        let (settings, folders) = copy_data_folders(home, id).await.map_err(failed)?;
+
+        let tasks = home.background_tasks.child();
+        let (recorder, spans) = Recorder::channel(NodeName::home(), home.clock.clone());
+        recorder.hide_secrets(home.stores.recorder.secrets().clone());
+        let edges = Arc::new(Edges::new(home.clock.clone()));
+        let websockets = Arc::new(WebsocketService::new(
+            home.config.websocket,
+            Arc::clone(&recorder),
+        ));
+        let cluster = ClusterConfig {
+            data: &home.data,
+            config: &home.config,
+            authority: Arc::clone(&home.nodes.authority),
+            store: home.cluster_store.clone(),
+            recorder: &recorder,
+            edges: &edges,
+            tasks: &tasks,
+        };
+        let started = cluster.start_side(&home.nodes, home.services.of_side(settings, &websockets), intake);
+        let (nodes, messages) = started.inspect_err(|_| tasks.cancel()).map_err(failed)?;
+
+        let side = Arc::new(Self {
+            id,
+            name: overlay.side.clone(),
+            token: format!("{:032x}", rand::random::<u128>()),
+            requested,
+            home: Arc::clone(home),
+            ingress: Arc::clone(ingress),
+            nodes,
+            placement,
+            route_limits: Arc::new(home.policies.route_limits.duplicate()),
+            killed: Mutex::default(),
+            folders: Mutex::new(folders),
+            tasks,
+        });
+        side.tasks
+            .spawn("side", Arc::clone(&side).follow(messages, spans));
+        side.set_rules(rules);
+        side.set_faults(overlay).await;
+
+        let own = SideIngress {
+            router: Arc::clone(&side.nodes.local_node.router),
+            recorder,
+            sampler: Arc::new(Sampler::new(home.config.traces.sampling)),
+            route_limits: Arc::clone(&side.route_limits),
+            websockets,
+            tasks: side.tasks.child(),
+        };
+        ingress.add_side(&side.token, own);
+        Ok(side)
+    }
+
+    /// Returns true if an overlay needs no other processes.
+    pub(super) fn has_placement_of(&self, overlay: &Overlay) -> bool {
+        self.requested == requested_placement(overlay)
+    }
+
+    /// Returns the side for the API.
+    pub(super) fn describe(&self) -> api::Side {
+        let mut nodes = self.nodes.list(Vec::new());
+        nodes.retain(|node| node.name.side().is_some());
+        api::Side {
+            name: self.name.clone(),
+            id: self.id,
+            token: self.token.clone(),
+            placement: self.placement.status(),
+            nodes,
+        }
+    }
+
+    /// Refuses further requests, ends the processes, and deletes the copies of the data folders.
+    pub(super) async fn stop(&self) {
+        self.ingress.remove_side(&self.token);
+        let _ = tokio::time::timeout(DRAIN_MAX, self.nodes.drain_all()).await;
+
+        self.tasks.cancel();
+        if !self.nodes.children.stop_all(STOP_MAX).await {
+            tracing::warn!("some processes of the side `{}` have not ended yet", self.name);
+        }
+        // The routes and the endpoint refer to each other.
+        self.nodes.local_node.router.swap(RouteTable::default());
+
+        let folders = self.folders.lock().take();
+        let _ = tokio::task::spawn_blocking(move || drop(folders)).await;
+    }
+
+    /// Takes the messages of the nodes, and the spans of the ingress, until the side stops.
+    async fn follow(self: Arc<Self>, mut messages: ControlMessages, mut spans: mpsc::Receiver<Box<Span>>) {
+        loop {
+            tokio::select! {
+                biased;
+                Some((node, message)) = messages.recv() => self.handle_control(&node, message),
+                Some(span) = spans.recv() => self.home.stores.recorder.record(span),
+                () = self.tasks.cancelled() => return,
+            }
+        }
+    }
+
+    fn handle_control(&self, node: &NodeName, message: Control) {
+        let router = &self.nodes.local_node.router;
+        match &message {
+            Control::Spans(_) | Control::Logs(_) => return self.home.handle_control(node, message),
+            Control::Metrics(metrics) => {
+                router
+                    .edges()
+                    .merge(node, metrics.incarnation, metrics.edges.clone());
+                router.merge_decisions(node, metrics.incarnation, metrics.policies.0.edges.clone());
+            }
+            Control::Ready { generation, .. } => router.edges().set_node_generation(node, *generation),
+            _ => {}
+        }
+        self.nodes.handle_control(node, message);
+    }
+}
+
+fn requested_placement(overlay: &Overlay) -> Option<Placement> {
+    overlay.placement.clone().map(|placement| Placement {
+        emulates_only_between_handlers: overlay.emulates_only_between_handlers,
+        ..placement
+    })
+}
+
+/// Returns the settings of the handlers, with copies of their data folders. Only one instance can have a folder, so the
+/// sides would otherwise take it from each other and from real requests.
+async fn copy_data_folders(
+    home: &Home,
+    id: SideId,
+) -> anyhow::Result<(SettingsDispatch, Option<FolderCopies>)> {
+    let mut settings = home.services.settings.all();
+    if settings.values().all(|own| own.data_folder.is_empty()) {
+        return Ok((SettingsDispatch::new(settings), None));
+    }
+
+    let data = std::path::absolute(&home.data)?;
+    let folder = data.join(FOLDER_COPIES).join(id.to_string());
+    let copying = tokio::task::spawn_blocking(move || FolderCopies::create(&data, &folder));
+    let copies = copying.await?.context("cannot copy the data folders")?;
+
+    for (handler, own) in settings.iter_mut().filter(|(_, own)| !own.data_folder.is_empty()) {
+        own.data_folder = copies.path(handler).display().to_string();
+    }
+    Ok((SettingsDispatch::new(settings), Some(copies)))
+}

@@ -1,0 +1,93 @@
+//! `HomeSides`: the sides of the running comparison. Its lease is in `cleave-api`, which makes one change at a time.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use cleave_api::ApiError;
+use cleave_api::experiments::ExperimentHost;
+use cleave_protocol::SideId;
+use cleave_protocol::api::experiments::{self as api, Experiment, Overlay, SIDES_MAX};
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
+
+use super::Home;
+use super::side::{FOLDER_COPIES, Side};
+
+pub(super) struct HomeSides {
+    home: Arc<Home>,
+    ingress: Arc<cleave_ingress::Context>,
+    /// The oldest first.
+    sides: Mutex<Vec<Arc<Side>>>,
+    started: AtomicU32,
+}
+
+impl HomeSides {
+    pub(super) fn new(home: &Arc<Home>, ingress: &Arc<cleave_ingress::Context>) -> Self {
+        // They exist only if the node was killed during an experiment.
+        let _ = std::fs::remove_dir_all(home.data.join(FOLDER_COPIES));
+
+        Self {
+            home: Arc::clone(home),
+            ingress: Arc::clone(ingress),
+            sides: Mutex::default(),
+            started: AtomicU32::new(0),
+        }
+    }
+
+    fn find(&self, name: &str) -> Option<Arc<Side>> {
+        self.sides.lock().iter().find(|side| side.name == name).cloned()
+    }
+
+    async fn set(&self, overlay: Overlay) -> Result<api::Side, ApiError> {
+        let known = self.find(&overlay.side);
+        if let Some(side) = known.as_ref().filter(|side| side.has_placement_of(&overlay)) {
+            side.change(&overlay).await?;
+            return Ok(side.describe());
+        }
+        if known.is_none() && self.sides.lock().len() == SIDES_MAX {
+            return Err(ApiError::invalid(format!(
+                "the experiment has {SIDES_MAX} sides, which is the maximum; compare fewer at once"
+            )));
+        }
+
+        let id = SideId(self.started.fetch_add(1, Ordering::Relaxed) + 1);
+        let side = Side::start(&self.home, &self.ingress, id, &overlay).await?;
+        self.sides.lock().push(Arc::clone(&side));
+
+        if let Some(replaced) = known {
+            self.sides.lock().retain(|side| side.id != replaced.id);
+            replaced.stop().await;
+        }
+        Ok(side.describe())
+    }
+
+    async fn stop_all(&self) {
+        let sides = std::mem::take(&mut *self.sides.lock());
+        join_all(sides.iter().map(|side| side.stop())).await;
+        let _ = std::fs::remove_dir(self.home.data.join(FOLDER_COPIES));
+    }
+}
+
+impl ExperimentHost for HomeSides {
+    fn record_begin(&self, experiment: &Experiment) -> u64 {
+        let event_log = &self.home.nodes.event_log;
+        event_log.record_experiment(experiment.title.clone())
+    }
+
+    fn set_overlay(&self, overlay: Overlay) -> BoxFuture<'_, Result<api::Side, ApiError>> {
+        self.set(overlay).boxed()
+    }
+
+    fn sides(&self) -> Vec<api::Side> {
+        self.sides.lock().iter().map(|side| side.describe()).collect()
+    }
+
+    fn end_sides(&self) -> BoxFuture<'_, ()> {
+        self.stop_all().boxed()
+    }
+
+    fn record_end(&self, event: u64, text: String) {
+        self.home.nodes.event_log.end_experiment(event, text);
+    }
+}
