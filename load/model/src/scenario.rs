@@ -113,7 +113,7 @@ pub struct Discovery {
     pub variable: usize,
     /// Name of the attribute, such as `data-product`.
     pub attribute: String,
-    /// Path of the page, as written.
+    /// Path of the page for messages, without its query.
     pub path: String,
     /// Request of the page.
     pub step: Step,

@@ -1,5 +1,6 @@
 //! Reads a step with its method, path and headers.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -71,9 +72,7 @@ impl Reader<'_> {
             if !path.starts_with(['/', '{']) || path.starts_with("{{") {
                 item.report("must start with `/`; --target names the host");
             }
-            // Reports quote the label, and a query may have a secret.
-            let shown = without_tokens(path.split('?').next().unwrap_or_default());
-            step.label = format!("{} ({} {shown})", step.label, step.method);
+            step.label = format!("{} ({} {})", step.label, step.method, shown_path(&path));
             self.append(&mut step.path, &path, Place::Path, &item);
         }
         self.body(table, step)
@@ -155,6 +154,11 @@ fn pause(item: &Item<'_, '_>) -> Option<(Duration, Duration)> {
             None
         }
     }
+}
+
+/// Returns a path as reports and errors quote it: without its tokens and its query, which may be secret.
+pub(super) fn shown_path(path: &str) -> Cow<'_, str> {
+    without_tokens(path.split('?').next().unwrap_or_default())
 }
 
 pub(super) fn header_name(name: &str) -> Result<HeaderName, InvalidInput> {

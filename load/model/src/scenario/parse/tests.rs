@@ -19,6 +19,8 @@ impl Inputs for Files {
     fn text(&self, file: &str) -> Result<String, cleave_protocol::InvalidInput> {
         Ok(if file == "bad.csv" {
             "a,b\n1\n"
+        } else if file == "bare.csv" {
+            "ann,hunter2\nbo,b2\n"
         } else {
             "user;password;n\nann;x;1\nbo;y;1,500\n"
         }
@@ -106,7 +108,25 @@ const MISTAKES: &[(&str, &str, usize, &str)] = &[
         "a = { csv = 'a.csv' }",
         "body = '{a.usr}'",
         7,
-        "not a column of `a.csv`, whose names are read from its line 1; did you mean `a.user`?",
+        "`{a.usr}` is not a column of `a.csv`",
+    ),
+    (
+        "a = { csv = 'bare.csv' }",
+        "body = '{a.hunter}'",
+        7,
+        "from its line 1; correct the name",
+    ),
+    (
+        "a = { csv = 'bare.csv' }",
+        "body = '{word}'",
+        7,
+        "known are `session`, `a.COLUMN`",
+    ),
+    (
+        "a = { discover = { path = 'b?c=hunter2', attribute = 'd' } }",
+        "",
+        2,
+        "must start with `/`",
     ),
     (
         "a = 'env:A'",
@@ -259,6 +279,13 @@ fn steps_above_the_limit_are_not_read() {
         problems.to_string().contains("must have 1 to 32 entries"),
         "{problems}"
     );
+}
+
+#[test]
+fn page_of_a_discovery_is_named_without_its_query() {
+    let text = "variables.id.discover = { path = '/list?appid=hunter2', attribute = 'data-id' }
+        operations = [{ name = 'a', steps = [{ path = '/{id}' }] }]";
+    assert_eq!(scenario(text).unwrap().discoveries[0].path, "/list");
 }
 
 #[test]

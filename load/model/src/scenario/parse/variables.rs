@@ -8,6 +8,7 @@ use cleave_common::toml_document::{Item, Section};
 use cleave_protocol::{InvalidInput, invalid};
 use toml::de::DeValue;
 
+use super::step::shown_path;
 use super::values::{json, non_empty, scalar};
 use super::{ENTRIES_MAX, Reader};
 use crate::scenario::template::{self, Piece, Place};
@@ -112,32 +113,45 @@ impl Definitions {
         matches!(self.variables[variable].source, Source::Captured)
     }
 
+    fn is_column(&self, variable: usize) -> bool {
+        let Variable { row, definition, .. } = &self.variables[variable];
+        row.is_some() && self.files.contains_key(definition)
+    }
+
     /// Returns the problem of a name that is no variable.
     fn unknown(&self, name: &str) -> String {
         let is_plain = |char: char| char.is_alphanumeric() || "_-.: ".contains(char);
         if name.is_empty() || !name.chars().all(is_plain) {
             return "braces enclose something that is no variable; write `{{` and `}}` for braces, or use `json`".to_owned();
         }
-        let known: Vec<&str> = self
-            .indexes
-            .keys()
-            .map(String::as_str)
-            .filter(|known| *known != name)
-            .collect();
-        let suggestion = suggestion_text(name, &known);
 
-        // The mistake can be in the file as well as in the scenario.
+        // The first line of a file has values if the names are missing, so no message quotes a column.
         let table = name.split_once('.').map(|(table, _)| table);
-        match self
-            .files
-            .values()
-            .find(|file| Some(file.variable.as_str()) == table)
+        let mut files = self.files.values();
+        if let Some(CsvFile { path, first_line, .. }) =
+            files.find(|file| Some(file.variable.as_str()) == table)
         {
-            Some(CsvFile { path, first_line, .. }) => format!(
-                "`{{{name}}}` is not a column of `{path}`, whose names are read from its line {first_line}; {suggestion}"
-            ),
-            None => format!("`{{{name}}}` is not a variable; {suggestion}"),
+            return format!(
+                "`{{{name}}}` is not a column of `{path}`, whose names are read from its line {first_line}; correct the \
+                 name, or write the names of the columns there"
+            );
         }
+
+        let columns = Vec::from_iter(
+            self.files
+                .values()
+                .map(|file| format!("{}.COLUMN", file.variable)),
+        );
+        let others = self
+            .indexes
+            .iter()
+            .filter(|(known, index)| *known != name && !self.is_column(**index))
+            .map(|(known, _)| known);
+        let known: Vec<&str> = others.chain(&columns).map(String::as_str).collect();
+        format!(
+            "`{{{name}}}` is not a variable; {}",
+            suggestion_text(name, &known)
+        )
     }
 }
 
@@ -215,7 +229,7 @@ impl Reader<'_> {
         let path = table.required("path")?.read(non_empty)?;
         let attribute = table.required("attribute")?.read(non_empty)?;
         if !path.starts_with('/') {
-            table.report(format!("path `{path}` must start with `/`"));
+            table.report("its path must start with `/`");
         }
         let variable = self.definitions.variables.len();
         self.definitions.pages.push((variable, path, attribute));
@@ -241,7 +255,7 @@ impl Reader<'_> {
             Discovery {
                 variable,
                 attribute,
-                path,
+                path: shown_path(&path).into_owned(),
                 step,
                 is_after_setup,
             }
