@@ -272,9 +272,7 @@ pub fn run() -> ExitCode {
     let (cli, matches) = match parsed.inspect_err(load::report_wrong_arguments) {
         Ok(parsed) => parsed,
         // The error repeats arguments as they are, with their passwords and control characters.
-        Err(error)
-            if error.use_stderr() && output::to_safe(&output::parser_error(&error)) != error.to_string() =>
-        {
+        Err(error) if error.use_stderr() && output::parser_error(&error) != error.to_string() => {
             output::eprint_line(output::parser_error(&error).trim_end());
             return ExitCode::from(2);
         }

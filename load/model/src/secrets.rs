@@ -1,6 +1,9 @@
-//! Finds the secret values of a scenario, and replaces them in everything that is stored.
+//! Keeps the secret values of a scenario out of reports and stored runs.
 //!
-//! A value is secret if its name says so (`password`, `api_key`), or its place: a header that is not known to be
+//! Any value that is sent can be secret, so a report has none: [`without_values`]. Only the owner's stored run has them, for
+//! a repeat, and even that lacks those that are recognized as secret: [`redact`].
+//!
+//! A value is recognized by its name (`password`, `api_key`), or its place: a header that is not known to be
 //! harmless, a text body, or anything that the setup sends. So is a segment of a path that looks like a token, and a value
 //! that has a secret when it is decoded and read as a URL. A variable is secret if it is used in such a place. Files and
 //! environment variables are never stored. A value that is hidden needlessly costs only a `--scenario` for a repeat.
@@ -14,6 +17,7 @@ use std::sync::LazyLock;
 
 use cleave_protocol::url::{decode_nested, looks_like_token, may_be_secret, without_tokens};
 use regex::{Captures, Regex};
+use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use crate::scenario;
@@ -70,7 +74,7 @@ const HARMLESS_HEADERS: [&str; 11] = [
 ];
 
 /// A scenario without secret values.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RedactedScenario {
     /// The scenario, without comments.
     pub toml: String,
@@ -81,6 +85,12 @@ pub struct RedactedScenario {
 /// Replaces the secret values of a scenario. Text that is not TOML becomes empty.
 pub fn redact(scenario: &str) -> RedactedScenario {
     let (table, found) = Found::search(scenario);
+    found.into_redacted(&table)
+}
+
+/// Replaces all literal values of queries, headers, bodies, checks and lists, whatever their names.
+pub fn without_values(scenario: &str) -> RedactedScenario {
+    let (table, found) = Found::of_all_values().walk(scenario);
     found.into_redacted(&table)
 }
 
@@ -110,6 +120,8 @@ pub fn is_original(file: &str, stored: &str) -> bool {
 /// The secrets that were found in a scenario.
 #[derive(Debug, Default)]
 struct Found {
+    /// True if every value counts as secret.
+    hides_all: bool,
     /// As in [`RedactedScenario::names`].
     names: BTreeSet<String>,
     /// Names of secret variables.
@@ -119,20 +131,30 @@ struct Found {
 }
 
 impl Found {
+    fn of_all_values() -> Self {
+        Self {
+            hides_all: true,
+            ..Self::default()
+        }
+    }
+
     /// Returns the scenario without its secrets, and these.
     fn search(scenario: &str) -> (Table, Self) {
+        Self::default().walk(scenario)
+    }
+
+    fn walk(mut self, scenario: &str) -> (Table, Self) {
         let mut root = scenario.parse::<Table>().unwrap_or_default();
-        let mut found = Self::default();
-        found.step(&mut root, false);
-        found.input(root.get("proto"));
-        tables(root.get_mut("setup")).for_each(|step| found.step(step, true));
+        self.step(&mut root, false);
+        self.input(root.get("proto"));
+        tables(root.get_mut("setup")).for_each(|step| self.step(step, true));
         for operation in tables(root.get_mut("operations")) {
-            tables(operation.get_mut("steps")).for_each(|step| found.step(step, false));
+            tables(operation.get_mut("steps")).for_each(|step| self.step(step, false));
         }
         for (name, definition) in entries(root.get_mut("variables")) {
-            found.variable(name, definition);
+            self.variable(name, definition);
         }
-        (root, found)
+        (root, self)
     }
 
     fn into_redacted(self, scenario: &Table) -> RedactedScenario {
@@ -187,7 +209,7 @@ impl Found {
         }
         let values = definition.get_mut("values").and_then(Value::as_array_mut);
         for value in values.into_iter().flatten() {
-            if self.variables.contains(name) || value.as_str().is_some_and(has_secret) {
+            if self.hides_all || self.variables.contains(name) || value.as_str().is_some_and(has_secret) {
                 self.variables.insert(name.to_owned());
                 self.names.insert(name.to_owned());
                 *value = REDACTED.into();
@@ -202,7 +224,7 @@ impl Found {
 
     /// Replaces the secrets in a value. `is_secret` is true if all of it is secret, whatever its name.
     fn value(&mut self, name: &str, value: &mut Value, is_secret: bool) {
-        let is_secret = is_secret || is_secret_name(name);
+        let is_secret = is_secret || self.hides_all || is_secret_name(name);
         match value {
             Value::Table(table) => table
                 .iter_mut()
@@ -279,26 +301,35 @@ impl Found {
             self.secret_text("path", segment);
         }
 
-        let parameters = self.parameters(parameters, ";", is_secret);
-        let query = self.parameters(query, "&", is_secret);
+        let hides_all = is_secret || self.hides_all;
+        let mut hide = |name: &str, value: &mut String| self.secret_text(name, value);
+        let parameters = hide_parameters(parameters, ";", hides_all, &mut hide);
+        let query = hide_parameters(query, "&", hides_all, &mut hide);
         *text = [segments.join("/"), parameters, query].concat();
     }
+}
 
-    /// Returns a list of parameters without its secret values. Unless it is empty, it starts with `;` or `?`.
-    fn parameters(&mut self, text: &str, separator: &str, is_secret: bool) -> String {
-        let (sign, list) = text.split_at_checked(1).unwrap_or_default();
-        let hide = |parameter| {
-            let (key, value) = split_parameter(parameter);
-            let mut value = value.to_owned();
-            if is_secret || is_secret_parameter(key, &value) {
-                self.secret_text(key.strip_suffix('=').unwrap_or("path"), &mut value);
-            }
-            format!("{key}{value}")
-        };
+/// Passes the name and the value of each secret parameter to `hide`. Unless the list is empty, it starts with `;` or `?`.
+fn hide_parameters(
+    text: &str,
+    separator: &str,
+    hides_all: bool,
+    mut hide: impl FnMut(&str, &mut String),
+) -> String {
+    let Some((sign, list)) = text.split_at_checked(1) else {
+        return String::new();
+    };
+    let hidden = |parameter| {
+        let (key, value) = split_parameter(parameter);
+        let mut value = value.to_owned();
+        if hides_all || is_secret_parameter(key, &value) {
+            hide(key.strip_suffix('=').unwrap_or("path"), &mut value);
+        }
+        format!("{key}{value}")
+    };
 
-        let parameters: Vec<String> = list.split(separator).map(hide).collect();
-        format!("{sign}{}", parameters.join(separator))
-    }
+    let parameters: Vec<String> = list.split(separator).map(hidden).collect();
+    format!("{sign}{}", parameters.join(separator))
 }
 
 /// Hides the secrets of a scenario in responses and paths that a report quotes.
@@ -331,9 +362,10 @@ impl Secrets {
         self.found.literals.insert(secret.to_owned());
     }
 
+    /// Returns a path for a report, which has no values of parameters.
     pub fn hide_in_path(&self, path: &str) -> String {
         let mut path = path.to_owned();
-        Found::default().query(&mut path, false);
+        Found::of_all_values().query(&mut path, false);
         self.hide(&path, &[])
     }
 
@@ -370,18 +402,9 @@ impl Secrets {
 /// Returns a path without the secret values of its query, or `None` if the path itself seems to have one. With `hides_all`,
 /// every value counts as secret.
 pub fn without_secret_parameters(path: &str, hides_all: bool) -> Option<String> {
-    let hide = |parameter: &str| {
-        let (key, value) = split_parameter(parameter);
-        let is_secret = hides_all || is_secret_parameter(key, value);
-        format!("{key}{}", if is_secret { REDACTED } else { value })
-    };
-    let is_harmless = |path: &str| !has_secret(path) && without_tokens(path) == path;
-
-    match path.split_once('?') {
-        Some((path, query)) => is_harmless(path)
-            .then(|| format!("{path}?{}", Vec::from_iter(query.split('&').map(hide)).join("&"))),
-        None => is_harmless(path).then(|| path.to_owned()),
-    }
+    let (path, query) = path.split_at(path.find('?').unwrap_or(path.len()));
+    let query = hide_parameters(query, "&", hides_all, |_, value| REDACTED.clone_into(value));
+    (!has_secret(path) && without_tokens(path) == path).then(|| format!("{path}{query}"))
 }
 
 /// Does what [`hide_in_json`] does, and also replaces the values that look secret.

@@ -1,6 +1,6 @@
 //! `RunPlan`: everything that is needed to repeat a run with the identical schedule.
 //!
-//! Part of the report's JSON. Secret values of the scenario are replaced, so a report can be published. The schedule
+//! Part of the report's JSON, but without the values of its scenario, so a report can be published. The schedule
 //! itself is not stored: it follows from the seed, and its hash shows if another version creates a different one.
 
 use std::ops::Range;
@@ -10,8 +10,9 @@ use cleave_common::splitmix64::mix;
 use cleave_load_generator::recorder::nanos;
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::{Arrivals, Peak, Schedule};
+use cleave_load_model::secrets;
 use cleave_protocol::{HandlerName, InvalidInput};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::node::policies::side_name;
 use crate::node::side::Side;
@@ -21,6 +22,9 @@ use crate::statistics::rounds::{RoundPlan, schedule_seed};
 
 /// Number of arrivals of each schedule that the hash covers. Later ones follow from the same random numbers.
 const ARRIVALS_HASHED: usize = 10_000;
+
+/// The scenario of the demo shop. It is part of Cleave, so its values are public.
+const DEMO_SCENARIO: &str = include_str!("../../scenarios/shop.toml");
 
 /// Everything that is needed to repeat a run. A field that is added later needs a default.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -50,6 +54,24 @@ pub struct RunPlan {
     pub measurement: Measurement,
     /// Hash of the times and operations of the recorded arrivals.
     pub schedule_hash: String,
+}
+
+/// Writes the plan of a report. No name or spelling proves that a value is no secret, so all are left out.
+pub(super) fn without_values<S: Serializer>(
+    plan: &Option<RunPlan>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let mut plan = plan.clone();
+    if let Some(plan) = &mut plan
+        && plan.scenario != secrets::redact(DEMO_SCENARIO).toml
+    {
+        let public = secrets::without_values(&plan.scenario);
+        plan.scenario = public.toml;
+        plan.secrets.extend(public.names);
+        plan.secrets.sort();
+        plan.secrets.dedup();
+    }
+    plan.serialize(serializer)
 }
 
 /// What a run measures.

@@ -151,7 +151,10 @@ pub struct Report {
     /// Remarks that limit the validity of the numbers.
     pub notes: Vec<String>,
     /// Everything that is needed to repeat the run.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(
+        skip_serializing_if = "Option::is_none",
+        serialize_with = "super::plan::without_values"
+    )]
     pub plan: Option<RunPlan>,
     /// Calls between handlers that each operation causes. Empty if they are unknown.
     #[serde(skip_serializing_if = "Vec::is_empty")]

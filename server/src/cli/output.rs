@@ -91,26 +91,37 @@ pub(super) fn eprint_line(line: &str) {
 
 /// Escapes an error for the terminal, and hides the secrets of URLs that were given as arguments or as the server.
 pub(super) fn to_safe(text: &str) -> String {
-    let urls = given_values().filter(|value| value.contains("://"));
-    let hidden = urls.fold(text.to_owned(), |text, url| {
-        Address::new(&url).hide_secrets(&text)
-    });
-    escape_lines(&hidden).to_string()
+    hide_given(text, |_| false)
 }
 
-/// Returns an error of the parser without the URLs and requests that may have a secret. They are left out as a whole,
-/// because the parts of a malformed one cannot be told apart.
+/// Does the same for an error of the parser. It leaves out each URL or request that may have a secret as a whole, because
+/// the parts of a malformed one cannot be told apart.
 pub(super) fn parser_error(error: &clap::Error) -> String {
-    let is_secret = |value: &String| {
-        is_whole_request(value) || (value.contains(['/', '?', '=']) && url_has_secret(value))
-    };
-    let mut secrets: Vec<String> = given_values().filter(is_secret).collect();
+    hide_given(&error.to_string(), |value| {
+        is_whole_request(value) || has_query(value) || (value.contains(['/', '=']) && url_has_secret(value))
+    })
+}
 
+/// `-?` has none.
+fn has_query(value: &str) -> bool {
+    value.split_once('?').is_some_and(|(_, query)| !query.is_empty())
+}
+
+fn hide_given(text: &str, is_left_out: fn(&str) -> bool) -> String {
+    let mut values: Vec<String> = given_values().collect();
     // One argument can be a part of another.
-    secrets.sort_by_key(|value| Reverse(value.len()));
-    secrets
-        .iter()
-        .fold(error.to_string(), |text, value| text.replace(value, "…"))
+    values.sort_by_key(|value| Reverse(value.len()));
+
+    let hidden = values.iter().fold(text.to_owned(), |text, value| {
+        if is_left_out(value) {
+            text.replace(value, "…")
+        } else if value.contains("://") {
+            Address::new(value).hide_secrets(&text)
+        } else {
+            text
+        }
+    });
+    escape_lines(&hidden).to_string()
 }
 
 /// Returns the arguments and the server of the environment, as errors repeat them.

@@ -70,7 +70,7 @@ fn recent_page_replaces_a_scenario_that_misses_the_handler_and_a_call_is_only_of
         report["plan"]["scenario"]
             .as_str()
             .unwrap()
-            .contains("\"/quote?items=3\""),
+            .contains("\"/quote?items=[redacted]\""),
         "{}",
         report["plan"]
     );

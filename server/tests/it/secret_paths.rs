@@ -2,8 +2,9 @@
 
 use cleave_protocol::Span;
 use cleave_protocol::api::traces::TraceDetail;
+use serde_json::Value;
 
-use crate::support::{ClosedPort, Home, Req, cleave, cleave_in, wait_for};
+use crate::support::{ClosedPort, Home, Req, UserModules, cleave, cleave_in, wait_for};
 
 const TOKEN: &str = "Hn4vTq8Lw2Xc7Rb5Kd9Mz3Pf";
 
@@ -67,6 +68,33 @@ fn short_secrets_of_a_target_are_in_no_report() {
 }
 
 #[test]
+fn values_under_any_name_are_only_in_the_file_of_the_stored_run() {
+    let home = Home::with(&[]).start();
+    UserModules::Web.write(&home.folder(), 1);
+    let run = |arguments: &[&str]| {
+        let runs = format!("--runs-dir={}", home.load_runs().display());
+        let server = format!("--server={}", home.url());
+        cleave_in(
+            &home.folder(),
+            &[&["load"], arguments, &[&runs, &server]].concat(),
+        )
+    };
+    let deploy = ["deploy", "pricing.wasm", "kiosk.wasm", "--server", &home.url()];
+    cleave_in(&home.folder(), &deploy).ok();
+
+    let target = r#"--target=POST /a?appid=hunter2 {"passwort":"hunter2"}"#;
+    let report = run(&[target, "--rate=5", "--duration=1s", "--warmup=0s", "--json=-"]).json();
+    let served = home.api.send(Req::get("/api/v1/load-runs/1")).expect::<Value>();
+    let listed = home.api.send(Req::get("/api/v1/load-runs")).text();
+    let shown = format!("{report} {served} {listed}");
+    assert!(!shown.contains("hunter2"), "{shown}");
+
+    std::fs::write(home.folder().join("main.json"), report.to_string()).unwrap();
+    let repeated = run(&["repeat", "main.json", "--json=-"]).json();
+    assert_eq!(repeated["plan"], report["plan"]);
+}
+
+#[test]
 fn secret_in_a_parameter_is_in_no_span_and_no_report() {
     let home = Home::shop().start();
 
@@ -99,6 +127,7 @@ fn rejected_target_is_not_repeated_with_its_secrets() {
         ("POST /login user=ada&word=hunter2".to_owned(), "not JSON"),
         (format!("{with_user}/a?pw=hunter2"), "has a user name"),
         (format!("{}?pw=hunter2", port.url), "needs a path"),
+        ("cb?appid=hunter2".to_owned(), "begin it with `/`"),
         (format!("reset/{TOKEN}"), "begin it with `/`"),
         ("cb?next=%2Fa%3Fsid%3Dhunter2".to_owned(), "begin it with `/`"),
     ] {

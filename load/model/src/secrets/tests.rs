@@ -62,6 +62,37 @@ fn secrets_are_replaced_wherever_they_are() {
 }
 
 #[test]
+fn form_without_values_has_none_under_any_name() {
+    let file = r#"
+        headers = { Referer = "/a?b=SEK" }
+        variables.word = { values = ["SEK", 4711] }
+        variables.id.discover = { path = "/list?appid=SEK", attribute = "data-id" }
+        [[operations]]
+        name = "all"
+        steps = [
+          { path = "/a/{id};m=SEK?appid=SEK&SEK&w={word}&x=SEK{word}", contains = "SEK", check = { "/a" = 4711 } },
+          { method = "POST", path = "/b", json = { passwort = "SEK", a = [{ b = 4711 }] } },
+          { method = "POST", path = "/c", json = '{"a": "SEK"}' },
+          { method = "POST", path = "/d", form = { a = "SEK" } },
+          { method = "POST", path = "/e", multipart = { a = "SEK" } },
+          { call = "users log-in", json = ["SEK", 4711] },
+        ]
+    "#;
+    Scenario::parse(file).unwrap();
+
+    let public = without_values(file);
+    assert!(
+        !public.toml.contains("SEK") && !public.toml.contains("4711"),
+        "{public:?}"
+    );
+    for kept in ["/a/{id};m=", "w={word}", "passwort", "data-id", "users log-in"] {
+        assert!(public.toml.contains(kept), "{kept}: {public:?}");
+    }
+    assert!(is_original(file, &public.toml), "{public:?}");
+    assert_eq!(without_values(&public.toml), public);
+}
+
+#[test]
 fn files_and_environment_need_the_original() {
     let scenario = r#"
         variables = { row = { csv = "a.csv" }, host = "env:HOST" }
@@ -103,7 +134,7 @@ fn responses_hide_what_they_repeat() {
     assert!(a != b && !a.contains("01234"), "{a}");
     assert_eq!(
         secrets.hide_in_path("/a?key=1&page=2"),
-        "/a?key=[redacted]&page=2"
+        "/a?key=[redacted]&page=[redacted]"
     );
 }
 

@@ -35,7 +35,7 @@ impl RunPlan {
         let Some(file) = file else {
             ensure!(
                 self.secrets.is_empty(),
-                "its scenario has secret values or files, which are not stored: {}; enter them in a new load test, or in a \
+                "it lacks files or values of its scenario, which may be secret: {}; enter them in a new load test, or in a \
                  terminal pass the original file with --scenario",
                 self.secrets.join(", ")
             );

@@ -1,7 +1,7 @@
 //! `Store`: the folder of stored runs, one report as JSON each, named after the number of the run.
 //!
 //! A file appears complete or not at all, and no number is used twice, also if several runs end at the same time. A
-//! damaged file affects only its own run. Only the user can read the files.
+//! damaged file affects only its own run. Only the user can read the files, which have the values of the requests.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Seek, Write};
@@ -141,6 +141,18 @@ impl Store {
         Ok(report)
     }
 
+    /// Gives a report the values of its requests, if its run is stored here.
+    pub fn with_values(&self, report: Report) -> Report {
+        let stored = report.run.as_ref().and_then(|run| self.read(run.id).ok());
+        match stored.filter(|stored| stored.run == report.run) {
+            Some(stored) => Report {
+                plan: stored.plan,
+                ..report
+            },
+            None => report,
+        }
+    }
+
     /// Returns the number of the run that a user means: its number, `last`, or the newest with this name.
     pub fn find(&self, selector: &str) -> Result<u32, Error> {
         let found = if selector == LAST {
@@ -200,7 +212,7 @@ impl Store {
             None => self.next_id(&mut counter)?,
         };
         report.run = Some(RunInfo { id, ..info });
-        let json = serde_json::to_vec(&report.with_summary()).expect("a report is plain data");
+        let json = report.to_private_json();
         let mut file = self.open(PARTIAL_FILE)?;
         file.set_len(0)?;
         file.write_all(&json)?;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cleave_load_model::secrets::RedactedScenario;
 use cleave_protocol::api::load_tests::LoadSummary;
 use cleave_protocol::{InvalidInput, invalid};
 use serde::de::IgnoredAny;
@@ -19,16 +20,20 @@ struct ReportJson<'r> {
     summary: LoadSummary,
     #[serde(flatten)]
     report: &'r Report,
+    /// The scenario of the plan with its values. Only the file of a stored run has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    private_scenario: Option<RedactedScenario>,
 }
 
 /// The top level of JSON. The values stay text, because the order of the placements has a meaning.
 type Fields = BTreeMap<String, Box<RawValue>>;
 
-/// Tells whether JSON has the fields of faults or replicas at its top level.
+/// The fields at the top level of JSON that are not those of a [`Report`].
 #[derive(Deserialize)]
 struct TopLevel {
     fault_seconds: Option<IgnoredAny>,
     variants: Option<IgnoredAny>,
+    private_scenario: Option<RedactedScenario>,
 }
 
 impl Report {
@@ -50,12 +55,25 @@ impl Report {
         indented_json(&whole)
     }
 
-    /// Returns what is stored as JSON.
-    pub(crate) fn with_summary(&self) -> impl Serialize {
+    fn with_summary(&self) -> ReportJson<'_> {
         ReportJson {
             summary: self.summary(),
             report: self,
+            private_scenario: None,
         }
+    }
+
+    /// Returns the JSON of a stored run. It has the values that a repeat needs, so only its owner may read it.
+    pub(crate) fn to_private_json(&self) -> Vec<u8> {
+        let private_scenario = self.plan.as_ref().map(|plan| RedactedScenario {
+            toml: plan.scenario.clone(),
+            names: plan.secrets.clone(),
+        });
+        let json = ReportJson {
+            private_scenario,
+            ..self.with_summary()
+        };
+        serde_json::to_vec(&json).expect("a report is plain data")
     }
 
     /// Reads a report that any version with the same schema wrote.
@@ -77,6 +95,15 @@ impl Report {
 
     fn parse(json: &[u8]) -> serde_json::Result<Self> {
         let top: TopLevel = serde_json::from_slice(json)?;
+        let mut report = Self::parse_fields(json, &top)?;
+        if let Some((plan, private)) = report.plan.as_mut().zip(top.private_scenario) {
+            plan.scenario = private.toml;
+            plan.secrets = private.names;
+        }
+        Ok(report)
+    }
+
+    fn parse_fields(json: &[u8], top: &TopLevel) -> serde_json::Result<Self> {
         let replaced = match (top.fault_seconds, top.variants) {
             (Some(_), _) => "faults",
             (None, Some(_)) => "comparisons",

@@ -1,8 +1,11 @@
 //! What a plan must keep to repeat a run, and what it must not.
 
+use cleave_load_generator::test_server::SHOP;
 use cleave_load_model::schedule::Arrivals;
 
 use super::*;
+use crate::experiments::runs::Store;
+use crate::reports::report::tests::comparison;
 
 fn options(scenario: &str) -> Options {
     Options {
@@ -39,6 +42,44 @@ fn hash_depends_on_everything_that_changes_the_schedule() {
         hash(|_| {}, 100.1),
     ];
     assert!(!others.contains(&same), "{same} {others:?}");
+}
+
+#[test]
+fn only_the_stored_run_has_the_values_of_requests() {
+    let file =
+        "operations = [{ name = 'a', steps = [{ path = '/?appid=SEK', json = { passwort = 'SEK' } }] }]";
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::new(folder.path());
+    let mut report = Report {
+        plan: Some(plan(&options(file), 10.0)),
+        ..comparison()
+    };
+    let id = store.save(&mut report, None, 1).unwrap();
+
+    let json = store.read(id).unwrap().to_json();
+    assert!(!json.contains("SEK"), "{json}");
+    let published = Report::from_json(json.as_bytes()).unwrap();
+    let lacking = published.plan.clone().unwrap();
+    let error = lacking.scenario(None).unwrap_err().to_string();
+    assert!(error.contains("appid, passwort"), "{error}");
+    assert!(lacking.scenario(Scenario::parse(file).ok()).is_ok());
+
+    let complete = store.with_values(published.clone()).plan.unwrap();
+    assert_eq!(complete.scenario(None).unwrap().source.matches("SEK").count(), 2);
+
+    // Another machine has a run with the same number.
+    store.save(&mut report, None, 2).unwrap();
+    assert_eq!(store.with_values(published).plan, Some(lacking));
+}
+
+#[test]
+fn report_of_the_demo_can_be_repeated_anywhere() {
+    let report = Report {
+        plan: Some(plan(&options(SHOP), 10.0)),
+        ..comparison()
+    };
+    let published = Report::from_json(report.to_json().as_bytes()).unwrap();
+    assert_eq!(published.plan, report.plan);
 }
 
 #[test]
