@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::path::PathBuf;
 
+use cleave_common::loopback;
 use cleave_protocol::url::decode_literal;
 
 use crate::Durability;
@@ -19,7 +20,7 @@ const SIZE_MIN: i64 = 1 << 20;
 /// The setting that can be repeated. Its values are joined with commas.
 const REPEATABLE: &str = "monitor";
 /// Settings that every engine has.
-const COMMON_SETTINGS: [&str; 4] = ["durability", "ca", "certificate", "key"];
+const COMMON_SETTINGS: [&str; 5] = ["durability", "ca", "certificate", "key", "tls"];
 
 /// What the URLs of one engine look like.
 pub(crate) struct Syntax {
@@ -59,6 +60,10 @@ pub(crate) enum InvalidAddress {
     NotOneValue(&'static str),
     #[error("`ca`, `certificate` and `key` need TLS; write {0}://")]
     NeedsTls(&'static str),
+    #[error(
+        "the password would leave this machine as plain text; use TLS with {0}://, or accept that with `tls=off` in the URL"
+    )]
+    PlainPassword(&'static str),
     #[error("`{0}` must be a size from 1MiB, such as 500MiB or 2GiB")]
     Size(&'static str),
     /// The URL breaks this rule of its engine.
@@ -129,6 +134,26 @@ impl fmt::Display for Host {
     }
 }
 
+/// The servers to which a client may send a password.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PasswordScope {
+    /// The URL asks for TLS, or accepts plain text.
+    AnyHost,
+    /// Other hosts need this scheme.
+    Loopback(&'static str),
+}
+
+impl PasswordScope {
+    pub(crate) fn check(self, host: &Host) -> Result<(), InvalidAddress> {
+        match self {
+            Self::Loopback(scheme) if !loopback::is_host(&host.name) => {
+                Err(InvalidAddress::PlainPassword(scheme))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
 /// A parsed URL. It has no `Debug`, because it contains secrets.
 #[derive(Clone)]
 pub(crate) struct Address {
@@ -136,6 +161,7 @@ pub(crate) struct Address {
     schemes: [&'static str; 2],
     pub is_encrypted: bool,
     pub credentials: Credentials,
+    pub password_scope: PasswordScope,
     /// At least one.
     pub hosts: Vec<Host>,
     /// The hosts as the URL has them.
@@ -172,9 +198,21 @@ impl Address {
         let settings = parse_settings(query, syntax)?;
         let file = |name| settings.get(name).map(PathBuf::from);
         let parse_host = |host| Host::parse(host, syntax.default_port);
+        let is_encrypted = scheme == schemes[1];
+        let password_scope = match (is_encrypted, settings.get("tls").map(String::as_str)) {
+            (false, None) => PasswordScope::Loopback(schemes[1]),
+            (true, None) | (false, Some("off")) => PasswordScope::AnyHost,
+            _ => {
+                return Err(InvalidAddress::Rule(
+                    "`tls` can only be `off`, with a scheme that has no TLS",
+                ));
+            }
+        };
+
         Ok(Self {
             schemes,
-            is_encrypted: scheme == schemes[1],
+            is_encrypted,
+            password_scope,
             credentials: Credentials::parse(credentials),
             hosts: hosts.split(',').map(parse_host).collect::<Result<_, _>>()?,
             written_hosts: hosts.to_owned(),
@@ -222,6 +260,13 @@ impl Address {
         name.map(str::to_owned).ok_or(InvalidAddress::Rule(
             "`name` must have 1 to 32 letters, digits and `-`",
         ))
+    }
+
+    /// Fails unless each host may get a password.
+    pub(crate) fn check_password_scope(&self) -> Result<(), InvalidAddress> {
+        self.hosts
+            .iter()
+            .try_for_each(|host| self.password_scope.check(host))
     }
 
     /// Refuses certificates that would have no effect, for clients that use TLS only if the scheme says so.
@@ -295,6 +340,21 @@ mod tests {
             (address.path.as_str(), address.ca, address.stated),
             ("x/y z", Some("/c&a".into()), Some(Durability::Disk))
         );
+    }
+
+    #[test]
+    fn password_leaves_the_machine_only_with_tls_or_consent() {
+        let check = |url| Address::parse(url, &SYNTAX)?.check_password_scope();
+        for url in ["a://localhost,127.0.0.2,[::1]", "as://far", "a://far?tls=off"] {
+            assert!(check(url).is_ok(), "{url}");
+        }
+        for (url, remedy) in [
+            ("a://localhost,far", "use TLS with as://"),
+            ("as://far?tls=off", "can only be"),
+            ("a://far?tls=on", "can only be"),
+        ] {
+            assert!(check(url).unwrap_err().to_string().contains(remedy), "{url}");
+        }
     }
 
     #[test]

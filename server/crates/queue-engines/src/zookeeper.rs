@@ -60,14 +60,15 @@ pub fn open(
     })
 }
 
-/// Refuses a URL whose znodes would be open to other machines, unless it asks for that.
+/// Refuses a URL whose znodes or password would be open to other machines, unless it asks for that.
 fn check_access(address: &Address) -> std::result::Result<(), InvalidAddress> {
     let is_local = address
         .hosts
         .iter()
         .all(|host| cleave_common::loopback::is_host(&host.name));
     let rule = match (&address.credentials, address.setting("acl")) {
-        (Credentials::Password { .. }, None) | (Credentials::None, Some("open")) => return Ok(()),
+        (Credentials::Password { .. }, None) => return address.check_password_scope(),
+        (Credentials::None, Some("open")) => return Ok(()),
         (Credentials::None, None) if is_local => return Ok(()),
         (Credentials::None, None) => {
             "without a user, every client of the servers can read and change the messages; write \

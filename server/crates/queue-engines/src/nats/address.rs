@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use crate::Durability;
 pub(super) use crate::address::Credentials;
 use crate::address::InvalidAddress::{self, Rule};
-use crate::address::{Host, Syntax, is_word};
+use crate::address::{Host, PasswordScope, Syntax, is_word};
 
 const SYNTAX: Syntax = Syntax {
     schemes: &[["nats", "tls"]],
@@ -25,6 +25,10 @@ pub(super) struct Address {
     /// URLs of the servers without credentials.
     pub servers: Vec<String>,
     pub credentials: Credentials,
+    /// True if the URL asks for TLS for all servers.
+    pub is_encrypted: bool,
+    /// True if the credentials must not go to the further servers that a cluster names.
+    pub stays_on_loopback: bool,
     /// Prefix of streams and subjects, so that several installations can share a server.
     pub name: String,
     /// Number of servers that store each message. `None` keeps that of existing streams.
@@ -47,6 +51,7 @@ impl Address {
     pub(super) fn parse(text: &str) -> Result<Self, InvalidAddress> {
         let text = text.trim_end();
         let (list, query) = text.split_once('?').unwrap_or((text, ""));
+        let mut parts = Vec::new();
         let mut servers = Vec::new();
         let mut credentials = Credentials::None;
         let mut parse = |url: &str| {
@@ -61,6 +66,7 @@ impl Address {
                     "the servers in the URL have different users or passwords; all need the same",
                 ));
             }
+            parts.push(address.clone());
             Ok(address)
         };
         let mut start = 0;
@@ -72,6 +78,15 @@ impl Address {
             }
         }
         let address = parse(&list[start..])?;
+
+        let has_credentials = credentials != Credentials::None;
+        if has_credentials {
+            parts.iter().try_for_each(|part| part.check_password_scope())?;
+        }
+        let is_local = parts
+            .iter()
+            .any(|part| part.password_scope != PasswordScope::AnyHost);
+
         let domain = address.setting("domain");
         if domain.is_some_and(|domain| !is_word(domain, "-_")) {
             return Err(Rule("`domain` must have 1 to 32 letters, digits, `-` and `_`"));
@@ -83,6 +98,8 @@ impl Address {
         Ok(Self {
             servers,
             credentials,
+            is_encrypted: parts.iter().all(|part| part.is_encrypted),
+            stays_on_loopback: has_credentials && is_local,
             name: address.name()?,
             replicas: address.setting("replicas").map(parse_replicas).transpose()?,
             bytes_max: address.size("max_bytes")?,
@@ -126,7 +143,7 @@ mod tests {
 
     #[test]
     fn parses_servers_credentials_and_settings() {
-        let url = "nats://me:p%40ss+w@rd@one,two:4223/?name=shop&replicas=3&durability=disk";
+        let url = "nats://me:p%40ss+w@rd@one,two:4223/?name=shop&replicas=3&durability=disk&tls=off";
         let address = Address::parse(url).unwrap();
         assert_eq!(address.servers, ["nats://one", "nats://two:4223"]);
         assert_eq!(address.shown(), "nats://one,nats://two:4223");
@@ -148,9 +165,14 @@ mod tests {
         assert!(token.credentials == Credentials::Token("t0ken".into()));
         assert_eq!(token.monitors, ["a:8222", "b:8222"]);
         assert_eq!(token.identity, Some(("c".into(), "k".into())));
-        let url = "nats://me:pw@one,tls://me:pw@[::1]:4223,three?max_bytes=2GiB&domain=my_hub";
+        let url = "nats://me:pw@localhost,tls://me:pw@[::1]:4223,three?max_bytes=2GiB&domain=my_hub";
         let list = Address::parse(url).unwrap();
-        assert_eq!(list.servers, ["nats://one", "tls://[::1]:4223", "tls://three"]);
+        assert_eq!(
+            list.servers,
+            ["nats://localhost", "tls://[::1]:4223", "tls://three"]
+        );
+        assert!(list.stays_on_loopback && !list.is_encrypted);
+        assert!(token.is_encrypted && !token.stays_on_loopback);
         assert!(
             matches!(&list.credentials, Credentials::Password { user, password } if user == "me" && password == "pw")
         );
@@ -165,12 +187,14 @@ mod tests {
         for (text, part) in [
             ("redis://host", "nats://"),
             ("nats://me:secret@", "needs a host"),
-            ("nats://me:secret@host?replicas=2", "1, 3 or 5"),
+            ("tls://me:secret@host?replicas=2", "1, 3 or 5"),
             ("nats://me:secret@host?durability=paper", "`disk`"),
             (
                 "nats://host?tls_first=secret",
                 "`tls_first` is unknown; there are `name`",
             ),
+            ("nats://secret@host", "tls=off"),
+            ("nats://one,tls://me:secret@two", "tls=off"),
             ("nats://host?creds=secret", "credentials file"),
             ("nats://me:1?secret@host", "%3F"),
             ("nats://me:secret?x@host", "%3F"),

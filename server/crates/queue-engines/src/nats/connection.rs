@@ -107,6 +107,8 @@ impl Connection {
                 PAUSES.pause_after(u32::try_from(tries).unwrap_or(u32::MAX), rand::random())
             })
             .request_timeout(Some(REQUEST_TIMEOUT))
+            // A cluster names its further servers without a scheme.
+            .require_tls(address.is_encrypted)
             .event_callback(move |event| {
                 reported.add(event);
                 std::future::ready(())
@@ -118,6 +120,9 @@ impl Connection {
                 options.user_and_password(user.clone(), password.clone())
             }
         };
+        if address.stays_on_loopback {
+            options = options.ignore_discovered_servers();
+        }
         if let Some(ca) = &address.ca {
             options = options.add_root_certificates(ca.clone());
         }

@@ -10,7 +10,7 @@ use cleave_protocol::url;
 
 use crate::Durability;
 use crate::address::InvalidAddress::{self, Rule};
-use crate::address::{Credentials, DEFAULT_NAME, Host, Syntax};
+use crate::address::{Credentials, DEFAULT_NAME, Host, PasswordScope, Syntax};
 
 const SYNTAX: Syntax = Syntax {
     schemes: &[["redis", "rediss"], ["valkey", "valkeys"]],
@@ -34,6 +34,7 @@ pub(super) struct Address {
     pub master: Option<String>,
     pub sentinel_login: Option<RedisConnectionInfo>,
     pub is_encrypted: bool,
+    pub password_scope: PasswordScope,
     /// Certificates of the authorities that the client trusts instead of those of the system.
     pub ca: Option<PathBuf>,
     /// Certificate and private key of the client.
@@ -81,6 +82,7 @@ impl Address {
             hosts: address.hosts,
             stated: address.stated,
             is_encrypted: address.is_encrypted,
+            password_scope: address.password_scope,
             ca: address.ca,
             identity: address.identity,
         })

@@ -165,6 +165,12 @@ impl Target {
 
 /// Returns a client for a server or a Sentinel. Reads the certificates each time, so that they can be renewed.
 pub(super) fn client(address: &Address, host: &Host, login: RedisConnectionInfo) -> Result<Client, Obstacle> {
+    // Sentinels can name any host, so a check of the URL would not be enough.
+    if login.password().is_some() {
+        let checked = address.password_scope.check(host);
+        checked.map_err(|reason| permanent(&reason.to_string()))?;
+    }
+
     let info = (host.name.clone(), host.port)
         .into_connection_info()?
         .set_redis_settings(login)
@@ -222,5 +228,24 @@ async fn check_format(connection: &mut MultiplexedConnection, key: &str) -> Resu
             keys::FORMAT_VERSION
         ))),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn master_on_another_machine_gets_a_plain_password_only_with_consent() {
+        let master = Host::parse("master.invalid", 6379).unwrap();
+        for (url, is_allowed) in [
+            ("redis://:secret@localhost?sentinel=main", false),
+            ("redis://:secret@localhost?sentinel=main&tls=off", true),
+            ("redis://localhost?sentinel=main", true),
+        ] {
+            let address = Address::parse(url).unwrap();
+            let client = client(&address, &master, address.login.clone());
+            assert_eq!(client.is_ok(), is_allowed, "{url}");
+        }
     }
 }

@@ -77,7 +77,7 @@ async fn user_is_refused_for_a_path_that_is_open_to_all() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs zookeeper"]
-async fn open_znodes_beyond_loopback_must_be_asked_for() {
+async fn open_znodes_and_a_plain_password_beyond_loopback_must_be_asked_for() {
     let server = shared_server();
     // This address also reaches the server, but is not one of loopback.
     let host = server.host().replace("127.0.0.1", "0.0.0.0");
@@ -86,9 +86,11 @@ async fn open_znodes_beyond_loopback_must_be_asked_for() {
         assert!(error.to_string().contains("acl=open"), "{error}");
     }
     open(&format!("zookeeper://{host}/asked?acl=open")).await.unwrap();
-    open(&format!("zookeeper://ada:hunter2@{host}/closed"))
-        .await
-        .unwrap();
+
+    let with_password = format!("zookeeper://ada:hunter2@{host}/closed");
+    let error = open(&with_password).await.unwrap_err();
+    assert!(error.to_string().contains("tls=off"), "{error}");
+    open(&format!("{with_password}?tls=off")).await.unwrap();
 }
 
 /// Creates the authorities `root` and `other`, and certificates that `root` has signed for a server and a client.
