@@ -1,5 +1,7 @@
 //! What `cleave load` does.
 //!
+//! `measure` runs an `Experiment` with the other modules, and a `job` brings one from the API of a node.
+//!
 //! An experiment measures *sides* under a *disturbance*. `compare` has none, `faults` lets handlers fail, and `peak`
 //! raises the load. `run` measures the node as it is, and `scale` the throughput of sides that differ in their replicas.
 //! All send their load through the `driver`, change the node only through their lease, and return a `Report`.
@@ -10,6 +12,8 @@ pub mod compare;
 pub mod driver;
 pub mod faults;
 pub mod focus;
+pub mod job;
+pub mod measure;
 pub mod once;
 pub mod peak;
 pub mod preflight;

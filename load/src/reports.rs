@@ -4,6 +4,7 @@
 pub mod calls;
 pub mod changed_answers;
 pub mod diff;
+pub mod experiment;
 pub mod faults;
 pub mod focus;
 pub mod peak;

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cleave_protocol::api::load_tests::LoadEstimate;
 use cleave_protocol::format;
 use parking_lot::Mutex;
 
@@ -18,6 +19,8 @@ pub enum Event {
     Notice(String),
     /// Stats of the last second.
     Second(Second),
+    /// What a comparison has found so far.
+    Estimate(LoadEstimate),
 }
 
 /// Stats of the requests of one second.
@@ -56,6 +59,7 @@ impl fmt::Display for Event {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Phase(text) | Self::Notice(text) => out.write_str(text),
+            Self::Estimate(estimate) => write!(out, "  so far, {estimate}"),
             Self::Second(second) => {
                 let warmup = if second.is_warmup { " (warm-up)" } else { "" };
                 write!(

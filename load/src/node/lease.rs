@@ -110,7 +110,7 @@ impl Lease {
                         ExperimentKind::LoadTest => format!("{} s so far", second.elapsed.as_secs()),
                     };
                 }
-                Event::Notice(_) => {}
+                Event::Notice(_) | Event::Estimate(_) => {}
             }
             of_user(event);
         });

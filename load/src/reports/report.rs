@@ -44,6 +44,7 @@ use crate::node::side::Side;
 use crate::reports::calls::OperationCalls;
 use crate::reports::changed_answers::ChangedAnswers;
 use crate::reports::diff::RunDiff;
+use crate::reports::experiment::Experiment;
 use crate::reports::faults::FaultReport;
 use crate::reports::focus::Focus;
 use crate::reports::peak::PeakReport;
@@ -150,6 +151,9 @@ pub struct Report {
     pub changed_answers: Vec<ChangedAnswers>,
     /// Remarks that limit the validity of the numbers.
     pub notes: Vec<String>,
+    /// What the user has asked for. Absent in reports of versions that did not store it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub experiment: Option<Box<Experiment>>,
     /// Everything that is needed to repeat the run.
     #[serde(
         skip_serializing_if = "Option::is_none",

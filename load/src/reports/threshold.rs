@@ -11,12 +11,14 @@ use std::str::FromStr;
 use cleave_protocol::api::placement::Mode;
 use cleave_protocol::{InvalidInput, invalid, suggest};
 use cleave_report::format;
+use serde::{Deserialize, Serialize};
 
 use crate::reports::report::{Latency, OperationStats, PlacementResult, ThresholdResult};
 use crate::statistics::knee::Slo;
 
 /// A parsed threshold.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
 pub struct Threshold {
     text: String,
     /// The names before the metric.
@@ -122,6 +124,34 @@ impl FromStr for Slo {
             quantile,
             limit_ns,
         })
+    }
+}
+
+impl TryFrom<String> for Threshold {
+    type Error = InvalidInput;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        text.parse()
+    }
+}
+
+impl From<Threshold> for String {
+    fn from(threshold: Threshold) -> Self {
+        threshold.text
+    }
+}
+
+impl TryFrom<String> for Slo {
+    type Error = InvalidInput;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        text.parse()
+    }
+}
+
+impl From<Slo> for String {
+    fn from(slo: Slo) -> Self {
+        slo.text
     }
 }
 

@@ -31,7 +31,8 @@ const RATE_MIN: f64 = 1.0;
 const ERRORS_MAX: f64 = 0.01;
 
 /// A latency limit: `p99<50ms`. It is parsed as a threshold.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
 pub struct Slo {
     pub(crate) text: String,
     pub quantile: f64,

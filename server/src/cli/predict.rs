@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use clap::Args;
 use cleave_common::clock::Clock;
+use cleave_load::experiments::job::Prediction;
 use cleave_load::experiments::run::Options;
 use cleave_load::node::placement::requested_placement;
 use cleave_load_generator::progress::Event;
@@ -184,10 +185,6 @@ pub struct PredictArgs {
     #[arg(long, value_name = "N")]
     seed: Option<u32>,
 
-    /// Also write a failure as one line of JSON; for the API of a node
-    #[arg(long, hide = true, value_parser = ["json"])]
-    progress: Option<String>,
-
     #[command(flatten)]
     remote: Remote,
 }
@@ -235,6 +232,20 @@ pub(super) async fn run(args: &PredictArgs) -> Result<(), Error> {
         Err(Error::Usage(other)) => Err(usage!("{other}\n  and among the handlers: {error}")),
         Err(_) => Err(error),
     }
+}
+
+/// Runs the prediction that the API of a node has asked for.
+pub(super) async fn run_job(job: Prediction, server: String, html: Option<PathBuf>) -> Result<(), Error> {
+    let args = PredictArgs {
+        split: job.split,
+        merge: job.merge.into_iter().collect(),
+        processes: job.processes,
+        seed: job.seed,
+        html,
+        remote: Remote { server, json: false },
+        ..PredictArgs::default()
+    };
+    Box::pin(run(&args)).await
 }
 
 async fn predict_placement(args: &PredictArgs, mut predict: Predict) -> Result<(), Error> {

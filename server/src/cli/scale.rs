@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use clap::Args;
+use cleave_load::reports::experiment::values;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::placement::{REPLICAS_MAX, Scale};
+use cleave_protocol::api::placement::Scale;
 
 use super::Remote;
 use super::error::Error;
@@ -25,7 +25,7 @@ EXAMPLES:
   cleave scale catalog=1 cart=3")]
 pub(super) struct ScaleArgs {
     /// Handler and number of replicas
-    #[arg(value_name = "HANDLER=N", required = true, value_parser = parse_replicas)]
+    #[arg(value_name = "HANDLER=N", required = true, value_parser = values::replicas)]
     wanted: Vec<(HandlerName, u32)>,
 
     /// Maximum time to wait until the change is applied
@@ -34,18 +34,6 @@ pub(super) struct ScaleArgs {
 
     #[command(flatten)]
     remote: Remote,
-}
-
-/// Parses a handler with its number of replicas, as in `catalog=2`.
-pub(super) fn parse_replicas(text: &str) -> anyhow::Result<(HandlerName, u32)> {
-    let (name, count) = text.split_once('=').context("write HANDLER=N, e.g. catalog=2")?;
-    let name = HandlerName::parse(name)?;
-    let count = count
-        .parse()
-        .ok()
-        .filter(|count| (1..=REPLICAS_MAX).contains(count))
-        .with_context(|| format!("a handler has 1 to {REPLICAS_MAX} replicas"))?;
-    Ok((name, count))
 }
 
 pub(super) async fn run(args: &ScaleArgs) -> Result<(), Error> {
@@ -62,7 +50,7 @@ mod tests {
     #[test]
     fn parses_handler_and_replica_count() {
         assert_eq!(
-            parse_replicas("catalog=2").unwrap(),
+            values::replicas("catalog=2").unwrap(),
             (HandlerName::parse("catalog").unwrap(), 2)
         );
         for (text, says) in [
@@ -73,7 +61,7 @@ mod tests {
             ("catalog=", "1 to 16"),
         ] {
             assert!(
-                parse_replicas(text).unwrap_err().to_string().contains(says),
+                values::replicas(text).unwrap_err().to_string().contains(says),
                 "{text}"
             );
         }

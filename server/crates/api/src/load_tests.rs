@@ -1,4 +1,4 @@
-//! `LoadTests`: runs `cleave load` as a separate process against this node's own ingress, one at a time, and reads the
+//! `LoadTests`: runs experiments in a separate process against this node's own ingress, one at a time, and reads the
 //! stored runs.
 //!
 //! A separate process does not disturb the node, and has the same options and results as the command line. The target is
@@ -6,15 +6,18 @@
 
 mod diff;
 mod input;
+mod more_options;
 mod process;
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
+use cleave_load::experiments::job::Job;
 use cleave_load::experiments::runs::{self, Store};
 use cleave_load::reports::report::Report;
 use cleave_protocol::api::load_runs::{LoadDiff, LoadRun};
@@ -28,8 +31,8 @@ use crate::ApiError;
 
 /// Folder below the data directory for stored runs, if the environment names no home directory.
 const RUNS_FOLDER: &str = "load-runs";
-/// Folder below the data directory for the files of a test.
-const INPUT_FOLDER: &str = "load-test";
+/// Folder below the data directory for the report of a test.
+const REPORT_FOLDER: &str = "load-test";
 /// File in that folder with the report of the last test, if it has a page.
 const REPORT_FILE: &str = "report.html";
 
@@ -78,7 +81,7 @@ pub struct LoadTests {
     /// Addresses of the ingress and of the API.
     target: SocketAddr,
     api: SocketAddr,
-    input: PathBuf,
+    folder: PathBuf,
     /// File of the scenario for requests without one. It need not exist.
     scenario: PathBuf,
     store: Store,
@@ -122,7 +125,7 @@ impl LoadTests {
         Self {
             target,
             api,
-            input: data.join(INPUT_FOLDER),
+            folder: data.join(REPORT_FOLDER),
             scenario: std::path::absolute(&scenario).unwrap_or(scenario),
             store: Store::new(&directory),
             directory,
@@ -145,14 +148,9 @@ impl LoadTests {
         if current.as_ref().is_some_and(is_running) {
             return Err(Error::Busy);
         }
-        // The scenario of a request can have passwords, so it goes through a pipe and not into a file.
-        let mut stored = request.clone();
-        stored.scenario = None;
-        input::prepare(&stored, &self.input)?;
-        let piped = self.entered_scenario(request, user, current.as_ref());
-        let project = self
-            .scenario_file()
-            .filter(|_| piped.is_none() && !request.predict);
+        let entered = self.entered_scenario(request, user, current.as_ref());
+        let job = self.job(request, entered.clone())?;
+        self.clear_folder()?;
 
         let command = request.command(&self.target.to_string(), &self.api.to_string());
         let test = LoadTest {
@@ -165,22 +163,16 @@ impl LoadTests {
         let started = Current {
             test: test.clone(),
             stop: stop.clone(),
-            entered: piped.clone().map(|toml| EnteredScenario {
+            entered: entered.map(|toml| EnteredScenario {
                 toml,
                 user: user.map(str::to_owned),
             }),
         };
         *current = Some(started);
         drop(current);
-        let mut arguments = request.subcommand();
-        arguments.extend(stored.options(&format!("{}/", self.input.display())));
-        arguments.extend(piped.is_some().then(|| "--untrusted-scenario".to_owned()));
-        arguments.extend(project.map(|file| format!("--project-scenario={}", file.display())));
-        arguments.extend(self.own_options(request));
         let process = LoadProcess {
-            arguments,
-            input: piped,
-            report: self.input.join(REPORT_FILE),
+            job,
+            report: self.folder.join(REPORT_FILE),
             pauses_for: request.is_traffic().then_some(experiments),
         };
 
@@ -212,29 +204,29 @@ impl LoadTests {
         })
     }
 
-    /// Returns the options that no request can choose: the addresses, and the place of the result.
-    fn own_options(&self, request: &LoadTestRequest) -> Vec<String> {
-        let mut options = vec![
-            format!("--server=http://{}", self.api),
-            "--progress=json".to_owned(),
-        ];
-        options.extend(request.is_traffic().then(|| "--traffic".to_owned()));
-        options.extend(
-            request
-                .unconfirmed
-                .iter()
-                .map(|path| format!("--unconfirmed={path}")),
-        );
-        if !request.predict {
-            options.push(format!("--target=http://{}", self.target));
-        }
-        if request.is_stored() || request.more_options.contains_key("baseline") {
-            options.push(format!("--runs-dir={}", self.directory.display()));
-        }
-        if request.has_page() {
-            options.push(format!("--html={}", self.input.join(REPORT_FILE).display()));
-        }
-        options
+    /// Returns the job of a request. No request can choose its addresses or its files.
+    fn job(&self, request: &LoadTestRequest, entered: Option<String>) -> Result<Job, Error> {
+        let project_file = self.scenario_file().map(Path::to_owned);
+        Ok(Job {
+            task: input::task(request, entered, project_file)
+                .map_err(|error| Error::Invalid(error.reason))?,
+            target: format!("http://{}", self.target),
+            server: format!("http://{}", self.api),
+            runs: self.directory.clone(),
+            is_stored: request.is_stored(),
+            name: request.name.clone(),
+            page: request.has_page().then(|| self.folder.join(REPORT_FILE)),
+        })
+    }
+
+    fn clear_folder(&self) -> Result<(), Error> {
+        fs::create_dir_all(&self.folder)
+            .map_err(|error| Error::Io(format!("cannot create `{}`: {error}", self.folder.display())))?;
+        // The report of an earlier test must not be taken for the next one. Usually there is none.
+        let _ = fs::remove_file(self.folder.join(REPORT_FILE));
+        // Data directories of earlier versions can have a scenario with passwords. Usually there is none.
+        let _ = fs::remove_file(self.folder.join(SCENARIO_FILE));
+        Ok(())
     }
 
     /// Returns the scenario of the project, if it has one.
@@ -244,9 +236,9 @@ impl LoadTests {
 
     /// Returns the report of the last test, if it has ended and has a page. Blocks on files.
     pub fn last_page(&self) -> Result<Option<String>, Error> {
-        let file = self.input.join(REPORT_FILE);
+        let file = self.folder.join(REPORT_FILE);
         let has_report = self.current().is_some_and(|test| test.has_report);
-        let page = has_report.then(|| std::fs::read_to_string(&file)).transpose();
+        let page = has_report.then(|| fs::read_to_string(&file)).transpose();
         page.map_err(|error| Error::Io(format!("cannot read `{}`: {error}", file.display())))
     }
 
@@ -257,11 +249,14 @@ impl LoadTests {
 
     /// Stops the running test. Its report covers what ran. Returns false if none is running.
     pub fn stop(&self) -> bool {
-        let current = self.current.lock();
-        let running = current
-            .as_ref()
-            .filter(|current| current.test.state == LoadTestState::Running);
-        running.map(|current| current.stop.cancel()).is_some()
+        let mut current = self.current.lock();
+        let is_running = |current: &&mut Current| current.test.state == LoadTestState::Running;
+        let Some(running) = current.as_mut().filter(is_running) else {
+            return false;
+        };
+        running.test.is_stopped = true;
+        running.stop.cancel();
+        true
     }
 
     /// Returns the stored runs, the newest first. Blocks on files.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use cleave_load::experiments::run::Options;
-use cleave_load::experiments::verify::concurrent;
+use cleave_load::experiments::measure::Setting;
+use cleave_load::experiments::verify::concurrent::{self, ComposedFile};
 use cleave_load::reports::changed_answers::{self, ChangedAnswers};
 use cleave_load::reports::report::{EXIT_DIFFERENCES, Report};
 use cleave_load_generator::progress::{Event, Sink};
@@ -12,7 +12,7 @@ use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::logs::{LogQuery, Severity};
 
-use super::{LoadArgs, interrupt};
+use super::interrupt;
 use crate::cli::client::Client;
 use crate::cli::error::Error;
 use crate::cli::output::{eprint_line, log_text};
@@ -50,9 +50,14 @@ impl Findings {
 }
 
 /// Runs the check, and tells its result.
-pub(super) async fn run(args: &LoadArgs, options: &Options, stop: &Stop) -> Result<Findings, Error> {
-    let sink = args.sink();
-    let checked = Box::pin(concurrent::run(options, &args.sides, &args.composed, stop, &sink)).await;
+pub(super) async fn run(
+    setting: &Setting,
+    composed: &[ComposedFile],
+    stop: &Stop,
+    sink: &Sink,
+) -> Result<Findings, Error> {
+    let Setting { options, sides, .. } = setting;
+    let checked = Box::pin(concurrent::run(options, sides, composed, stop, sink)).await;
     if stop.is_stopped() {
         return Err(interrupt::without_result());
     }

@@ -1,17 +1,20 @@
-//! `cleave compare`: measures monolith against split. It finds or starts a node, and `cleave load` does the rest.
+//! `cleave compare`: measures monolith against split. It finds or starts a node, and an `Execution` does the rest.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Args, FromArgMatches as _};
+use clap::Args;
 use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_config::Allowed;
 use cleave_load::experiments::verify::concurrent::ComposedFile;
 use cleave_load::node::side::Side;
-use cleave_load::reports::report::Report;
+use cleave_load::reports::experiment::{
+    Checks, Experiment, FaultChoice, Kind, LoadChoice, RequestChoice, SideChoice,
+};
 use cleave_load_generator::progress::{Event, Sink};
+use cleave_load_generator::recorder::nanos;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::composition::DeployQuery;
 use cleave_protocol::api::endpoints;
@@ -22,8 +25,11 @@ use cleave_report::format::list;
 use cleave_runtime::artifact::PLAIN_FUNCTIONS;
 
 use super::choice::CallArg;
+use super::execution::{Execution, NodeKind};
+use super::output::OutputArgs;
+use super::saving::{self, SavingArgs};
 use super::temporary_node::TemporaryNode;
-use super::{LoadArgs, TargetArg, check_answers, execute, interrupt, measured_time, rate, saving};
+use super::{TargetArg, check_answers, interrupt, measured_time, rate};
 use crate::cli::client::Client;
 use crate::cli::error::{ApiError, Error, failed, usage};
 use crate::cli::help::short_help_has;
@@ -98,7 +104,7 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "NAME", value_parser = saving::name)]
     name: Option<String>,
 
-    /// Say what has changed since this run, with its requests, split, delay, rate and seed; exit with 5 if it is worse
+    /// Say what has changed since this run, with its requests and options; exit with 5 if it is worse
     #[arg(long, value_name = "RUN")]
     baseline: Option<String>,
 
@@ -128,9 +134,10 @@ pub(crate) async fn run(args: CompareArgs) -> ExitCode {
 async fn compare(args: CompareArgs) -> Result<ExitCode, Error> {
     let is_default_server = args.server.is_none() && client::default_server() == client::AUTOMATIC;
     let files = args.files.clone();
-    let mut load = args.into_load()?;
+    let allow = args.allow.clone();
+    let mut load = args.into_execution()?;
     if !files.is_empty() {
-        return compare_files(&files, load).await;
+        return Box::pin(compare_files(&files, &allow, load)).await;
     }
 
     let notice = match client::for_server(&load.server).fetch(&endpoints::HANDLERS).await {
@@ -143,20 +150,20 @@ async fn compare(args: CompareArgs) -> Result<ExitCode, Error> {
         Ok(_) => format!("Comparing the handlers of the node at {}.", load.server),
         Err(ApiError::NotRunning { .. }) if is_default_server => {
             refuse_address(&load)?;
-            load.shop.demo = true;
+            load.node = NodeKind::Demo;
             "Comparing the demo shop, because no file is named and no node runs.".to_owned()
         }
         Err(error) => return Err(error.into()),
     };
     load.sink()(&Event::Notice(notice));
-    execute(load).await
+    Box::pin(load.run()).await
 }
 
-async fn compare_files(files: &[PathBuf], load: LoadArgs) -> Result<ExitCode, Error> {
+async fn compare_files(files: &[PathBuf], allow: &[Allowed], load: Execution) -> Result<ExitCode, Error> {
     // Large files take long to compile, so mistakes are reported before.
     refuse_address(&load)?;
-    load.call.line()?;
-    load.results.check_files()?;
+    load.call()?;
+    load.output.check_files()?;
     files.iter().try_for_each(|file| deploy::read(file).map(drop))?;
 
     let names = Vec::from_iter(files.iter().map(|file| cleave_node::folder::handler_name(file)));
@@ -164,14 +171,14 @@ async fn compare_files(files: &[PathBuf], load: LoadArgs) -> Result<ExitCode, Er
         "Compiling {} for a temporary node.",
         list(&names)
     )));
-    if !load.split.is_requested() {
+    if load.experiment.sides.split.is_empty() {
         let notice = "All handlers are split off, also entry points; --split names fewer.";
         load.sink()(&Event::Notice(notice.to_owned()));
     }
     let mut signals = ShutdownSignals::listen()
         .and_then(ShutdownSignals::with_hangup)
         .map_err(Error::failed)?;
-    let mut node = TemporaryNode::start(files, &load.allow)?;
+    let mut node = TemporaryNode::start(files, allow)?;
     let outside_of_run = async {
         signals.next().await;
         while interrupt::is_running() {
@@ -181,7 +188,7 @@ async fn compare_files(files: &[PathBuf], load: LoadArgs) -> Result<ExitCode, Er
     let outcome = tokio::select! {
         biased;
         () = outside_of_run => Err(interrupt::without_result()),
-        outcome = Box::pin(measure_on(&mut node, files, load)) => outcome,
+        outcome = Box::pin(measure_on(&mut node, files, allow, load)) => outcome,
     };
     node.stop().await;
     outcome
@@ -190,14 +197,17 @@ async fn compare_files(files: &[PathBuf], load: LoadArgs) -> Result<ExitCode, Er
 async fn measure_on(
     node: &mut TemporaryNode,
     files: &[PathBuf],
-    mut load: LoadArgs,
+    allow: &[Allowed],
+    mut load: Execution,
 ) -> Result<ExitCode, Error> {
     load.server = node.addresses().await?.api;
     let client = client::for_server(&load.server);
+    let mut composed = Vec::new();
     for file in files {
-        load.composed
-            .extend(take_apart(&client, file, &load.sink()).await?);
+        composed.extend(take_apart(&client, file, &load.sink()).await?);
     }
+    let has_grants = !allow.is_empty();
+    load.node = NodeKind::OfFiles { has_grants, composed };
 
     let handlers = client.fetch(&endpoints::HANDLERS).await?.items;
     for handler in &handlers {
@@ -212,14 +222,20 @@ async fn measure_on(
 
     // No other command can list the handlers of a temporary node.
     let names = Vec::from_iter(handlers.iter().map(|handler| &handler.name));
-    if let Some(unknown) = load.split.split.iter().find(|name| !names.contains(name)) {
+    if let Some(unknown) = load
+        .experiment
+        .sides
+        .split
+        .iter()
+        .find(|name| !names.contains(name))
+    {
         return Err(usage!(
             "no handler is called `{unknown}`; --split takes {}",
             list(&names)
         ));
     }
 
-    let code = execute(load).await?;
+    let code = Box::pin(load.run()).await?;
     for handler in &handlers {
         if let Some(whole) = handler
             .composition
@@ -331,8 +347,8 @@ async fn take_apart(client: &Client, file: &Path, sink: &Sink) -> Result<Option<
     Ok(composition.is_apart.then_some(ComposedFile { handler, bytes }))
 }
 
-fn refuse_address(load: &LoadArgs) -> Result<(), Error> {
-    match load.target.as_ref().and_then(|target| target.origin.as_ref()) {
+fn refuse_address(load: &Execution) -> Result<(), Error> {
+    match &load.origin {
         Some(origin) => Err(usage!(
             "a temporary node gets the requests, not `{origin}`; give --target only a path"
         )),
@@ -341,53 +357,70 @@ fn refuse_address(load: &LoadArgs) -> Result<(), Error> {
 }
 
 impl CompareArgs {
-    fn into_load(self) -> Result<LoadArgs, Error> {
-        let defaults = LoadArgs::augment_args(clap::Command::new("load")).try_get_matches_from(["load"]);
-        let mut load = defaults
-            .and_then(|defaults| LoadArgs::from_arg_matches(&defaults))
-            .map_err(Error::usage)?;
-        load.has_own_node = !self.files.is_empty();
-        load.server = self.server.unwrap_or(load.server);
-        load.target = self.target;
-        load.allow = self.allow;
-        load.call = self.call;
-        load.scenario = self.scenario;
-
-        let earlier = self
-            .baseline
-            .as_ref()
-            .map(|run| load.results.saving.folder.find(run));
-        let earlier = earlier.transpose().map_err(Error::usage)?;
-        load.split.split = match &earlier {
-            Some(earlier) if self.split.is_empty() => split_of(earlier),
-            _ => self.split,
+    fn into_execution(self) -> Result<Execution, Error> {
+        let has_files = !self.files.is_empty();
+        let output = OutputArgs {
+            details: self.details,
+            json: self.json.then(|| "-".into()),
+            html: self.html,
+            saving: SavingArgs {
+                no_save: has_files && self.name.is_none(),
+                name: self.name,
+                ..SavingArgs::default()
+            },
+            ..OutputArgs::default()
         };
-        if !load.split.is_requested() {
-            load.compare = [Mode::Together, Mode::Apart].map(Side::of_mode).into();
-            load.split.focus = true;
-        }
-        load.faults.faults = self.faults.then(Vec::new);
-        load.delay = self.delay.or_else(|| earlier?.sides().last()?.placement.delay);
-        load.rate.extend(self.rate);
-        load.duration = self
-            .duration
-            .or_else(|| load.has_own_node.then_some(FILES_DURATION));
 
-        let results = &mut load.results;
-        results.saving.no_save = load.has_own_node && self.name.is_none();
-        results.saving.name = self.name;
-        results.checks.baseline = self.baseline;
-        results.html = self.html;
-        results.json = self.json.then(|| "-".into());
-        results.details = self.details;
-        Ok(load)
+        let target = self.target.unwrap_or_default();
+        let mut experiment = Experiment {
+            requests: RequestChoice {
+                file: self.scenario,
+                path: target.path,
+                call: self.call.into_line(),
+                ..RequestChoice::default()
+            },
+            load: LoadChoice {
+                rates_per_s: self.rate.into_iter().collect(),
+                duration_ns: self.duration.map(nanos),
+                ..LoadChoice::default()
+            },
+            sides: SideChoice {
+                split: self.split,
+                delay: self.delay,
+                ..SideChoice::default()
+            },
+            kind: Kind::Steady,
+            faults: self.faults.then(FaultChoice::default),
+            checks: Checks {
+                baseline: self.baseline,
+                ..Checks::default()
+            },
+        };
+        if experiment.sides.split.is_empty() && !has_compared_baseline(&experiment, &output) {
+            experiment.sides.named = [Mode::Together, Mode::Apart].map(Side::of_mode).into();
+            experiment.sides.focus = true;
+        }
+
+        let server = match self.server {
+            Some(server) => server,
+            None => client::server(client::default_server()).map_err(Error::usage)?,
+        };
+        let mut execution = Execution::new(experiment, server, output);
+        execution.origin = target.origin;
+        execution.adopt_baseline()?;
+        if has_files {
+            let duration_ns = &mut execution.experiment.load.duration_ns;
+            duration_ns.get_or_insert_with(|| nanos(FILES_DURATION));
+        }
+        Ok(execution)
     }
 }
 
-/// Returns the handlers that an earlier run has split off, or none if it has moved all.
-fn split_of(earlier: &Report) -> Vec<HandlerName> {
-    match (earlier.sides(), earlier.focus()) {
-        ([_, split], Some(focus)) if split.placement.mode == Mode::Groups => focus.handlers.clone(),
-        _ => Vec::new(),
-    }
+/// Returns true if the baseline is a comparison, whose sides the experiment takes.
+fn has_compared_baseline(experiment: &Experiment, output: &OutputArgs) -> bool {
+    let selector = experiment.checks.baseline.as_ref();
+    let report = selector.and_then(|run| output.saving.folder.find(run).ok());
+    report
+        .map(|report| Experiment::of_run(&report))
+        .is_some_and(|earlier| earlier.is_comparison() && earlier.kind == Kind::Steady)
 }

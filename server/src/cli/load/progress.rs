@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use clap::ValueEnum;
 use cleave_load_generator::progress::{Event, Sink, measured_duration};
-use cleave_protocol::api::load_tests::{LoadFailure, LoadProgress, LoadTestSecond};
+use cleave_protocol::api::load_tests::{LoadEstimate, LoadFailure, LoadProgress, LoadTestSecond};
 use parking_lot::Mutex;
 
 use crate::cli::error::Error;
@@ -44,19 +44,13 @@ impl ProgressFormat {
             return self.sink(is_quiet);
         }
 
-        let line = Mutex::new(ProgressLine::new(true));
-        Arc::new(move |event| match event {
-            Event::Notice(text) => {
-                line.lock().show("");
-                eprint_line(text);
+        let shown = Mutex::new((ProgressLine::new(true), CompactText::default()));
+        Arc::new(move |event| {
+            let (line, text) = &mut *shown.lock();
+            line.show(&text.after(event));
+            if let Event::Notice(notice) = event {
+                eprint_line(notice);
             }
-            Event::Phase(text) => line.lock().show(text),
-            Event::Second(second) => line.lock().show(&format!(
-                "{}: p50 {}, errors {}",
-                second.label,
-                measured_duration(second.p50_ns),
-                second.errors
-            )),
         })
     }
 
@@ -72,6 +66,53 @@ impl ProgressFormat {
         }
         self.is_json()
     }
+
+    /// Tells programs why the command has no result. An error without a text has been printed already.
+    pub(super) fn report_failure(self, error: &Error) {
+        let message = to_safe(&error.to_string()).to_string();
+        if self.is_json() && !message.is_empty() {
+            print(&LoadProgress::Failed(LoadFailure {
+                message,
+                needs_scenario: error.needs_scenario(),
+            }));
+        }
+    }
+}
+
+/// The one line of progress in a terminal.
+#[derive(Default)]
+struct CompactText {
+    /// The latest estimate of the current phase. With several sides, it stays with one, so that it can be read.
+    estimate: Option<LoadEstimate>,
+}
+
+impl CompactText {
+    /// Returns the line after an event. An estimate says more than the figures of a second.
+    fn after(&mut self, event: &Event) -> String {
+        match event {
+            Event::Notice(_) => String::new(),
+            Event::Phase(text) => {
+                self.estimate = None;
+                text.clone()
+            }
+            Event::Estimate(latest) => {
+                let shown = self.estimate.get_or_insert_with(|| latest.clone());
+                if shown.placement == latest.placement {
+                    shown.clone_from(latest);
+                }
+                shown.to_string()
+            }
+            Event::Second(second) => match &self.estimate {
+                Some(estimate) if second.errors == 0 => estimate.to_string(),
+                _ => format!(
+                    "{}: p50 {}, errors {}",
+                    second.label,
+                    measured_duration(second.p50_ns),
+                    second.errors
+                ),
+            },
+        }
+    }
 }
 
 /// Tells a program that reads the progress why the command has no result.
@@ -81,10 +122,7 @@ pub(crate) fn report_failure(error: &Error) {
     let is_json = arguments.iter().any(|argument| argument == "--progress=json")
         || arguments.windows(2).any(|pair| pair == ["--progress", "json"]);
     if is_json {
-        print(&LoadProgress::Failed(LoadFailure {
-            message: to_safe(&error.to_string()).to_string(),
-            needs_scenario: error.needs_scenario(),
-        }));
+        ProgressFormat::Json.report_failure(error);
     }
 }
 
@@ -105,6 +143,7 @@ fn to_api(event: &Event) -> LoadProgress {
     match event {
         Event::Phase(text) => LoadProgress::Phase(text.clone()),
         Event::Notice(text) => LoadProgress::Notice(text.clone()),
+        Event::Estimate(estimate) => LoadProgress::Estimate(estimate.clone()),
         Event::Second(second) => LoadProgress::Second(LoadTestSecond {
             label: second.label.clone(),
             is_warmup: second.is_warmup,
@@ -113,5 +152,33 @@ fn to_api(event: &Event) -> LoadProgress {
             p50_ns: second.p50_ns,
             p99_ns: second.p99_ns,
         }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use cleave_load_generator::progress::Window;
+
+    use super::*;
+
+    #[test]
+    fn terminal_keeps_the_interval_of_one_side_until_the_next_phase() {
+        let estimate = |placement: &str, pairs| LoadEstimate {
+            placement: placement.to_owned(),
+            pairs,
+            ..LoadEstimate::default()
+        };
+        let second = Event::Second(Window::default().take("round 2", Duration::ZERO, false));
+        let mut text = CompactText::default();
+
+        text.after(&Event::Estimate(estimate("apart", 10)));
+        text.after(&Event::Estimate(estimate("apart", 20)));
+        text.after(&Event::Estimate(estimate("groups", 20)));
+        assert_eq!(text.after(&second), estimate("apart", 20).to_string());
+
+        text.after(&Event::Phase("capacities".to_owned()));
+        assert!(text.after(&second).starts_with("round 2: p50"));
     }
 }

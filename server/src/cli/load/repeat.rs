@@ -4,13 +4,21 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cleave_config::CONFIG_BYTES_MAX;
+use cleave_load::experiments::job::Repetition;
+use cleave_load::reports::experiment::{Experiment, RequestChoice};
+use cleave_load::reports::plan::RunPlan;
+use cleave_load_generator::progress::Event;
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::secrets;
+use cleave_protocol::InvalidInput;
 
 use super::arg_values::url;
-use super::scenario_file::{read_scenario, read_untrusted};
+use super::checks::CheckArgs;
+use super::execution::{Execution, NodeKind};
+use super::output::OutputArgs;
+use super::saving::is_file;
+use super::scenario_file::{parse_untrusted, read_scenario};
 use super::temporary_node::ShopArgs;
-use super::{LoadArgs, ResultArgs};
 use crate::cli::client;
 use crate::cli::error::{Error, failed};
 use crate::cli::help::short_help_has;
@@ -27,8 +35,8 @@ EXAMPLES:
   cleave load repeat 12 --target http://127.0.0.1:9090       the same load on another server
   cleave load repeat run.json --scenario shop.toml           a report of `--json`, with the secrets of its scenario
 
-The run has the scenario, seed, rates, durations, users and placements of the earlier one. If that had --demo, the demo
-shop is started again."
+The run has the scenario, seed, rates, durations, users, placements and faults of the earlier one. It also has its
+thresholds and its baseline, unless you give others. If that run had --demo, the demo shop is started again."
 )]
 pub(super) struct RepeatArgs {
     /// Number or name of the run, `last`, or a report that `--json` wrote
@@ -49,48 +57,98 @@ pub(super) struct RepeatArgs {
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
 
-    /// Read the original scenario from standard input; for the API of a node
-    #[arg(long, hide = true)]
-    untrusted_scenario: bool,
-
-    /// The project's scenario, which may be the original one; for the API of a node
-    #[arg(long, hide = true, value_name = "FILE")]
-    project_scenario: Option<PathBuf>,
+    #[command(flatten)]
+    checks: CheckArgs,
 
     #[command(flatten)]
-    results: ResultArgs,
+    output: OutputArgs,
 }
 
 impl RepeatArgs {
-    /// Changes the arguments of `cleave load` so that it repeats the run, and returns the scenario.
-    pub(super) fn apply(self, args: &mut LoadArgs) -> Result<Scenario, Error> {
-        let report = self.results.saving.folder.find(&self.run)?;
-        let fail = |reason: &str| failed!("cannot repeat `{}`: {reason}", self.run);
-        let plan = report.plan.ok_or_else(|| fail("its report has no `plan`"))?;
-        let project = self
-            .project_scenario
-            .as_deref()
-            .filter(|file| !plan.secrets.is_empty() && is_original_file(file, &plan.scenario));
-        let file = self.scenario.as_deref().or(project).map(read_scenario);
-        let file = file.or_else(|| self.untrusted_scenario.then(read_untrusted));
-        let scenario = plan
-            .scenario(file.transpose().map_err(Error::failed)?)
-            .map_err(|error| fail(&format!("{error:#}")))?;
-        args.shop.demo = self.shop.demo || (plan.demo && self.target.is_none() && self.server.is_none());
+    /// `usual_server` is the default of `--server`.
+    pub(super) fn into_execution(self, usual_server: String) -> Result<Execution, Error> {
+        let repetition = Repetition {
+            run: self.run,
+            requests: RequestChoice {
+                file: self.scenario,
+                ..RequestChoice::default()
+            },
+            checks: self.checks.into(),
+        };
+        let mut execution = execution(repetition, usual_server, self.output)?;
+        let (plan, _) = execution.repeated.as_ref().expect("a repetition has a plan");
+
+        if self.shop.demo || (plan.demo && self.target.is_none() && self.server.is_none()) {
+            execution.node = NodeKind::Demo;
+        }
         // The addresses of a demo shop are gone, so the usual defaults remain.
         if !plan.demo {
             // Another node has another ingress.
             let is_same_node = self.server.as_ref().is_none_or(|server| *server == plan.server);
-            args.origin = is_same_node.then(|| plan.target.clone());
-            args.server.clone_from(&plan.server);
+            execution.origin = is_same_node.then(|| plan.target.clone());
+            execution.server.clone_from(&plan.server);
         }
-        args.origin = self.target.or_else(|| args.origin.take());
-        if let Some(server) = self.server {
-            args.server = server;
-        }
-        args.repeated = Some(plan);
-        args.results = self.results;
-        Ok(scenario)
+        execution.origin = self.target.or(execution.origin);
+        execution.server = self.server.unwrap_or(execution.server);
+        Ok(execution)
+    }
+}
+
+/// Returns the execution that repeats a run on the node at `server`.
+pub(super) fn execution(
+    repetition: Repetition,
+    server: String,
+    output: OutputArgs,
+) -> Result<Execution, Error> {
+    let Repetition {
+        run,
+        requests,
+        checks,
+    } = repetition;
+    let folder = &output.saving.folder;
+    let report = folder.find(&run)?;
+    let mut experiment = Experiment::of_run(&report);
+
+    let fail = |reason: &str| failed!("cannot repeat `{run}`: {reason}");
+    let plan = report.plan.ok_or_else(|| fail("its report has no `plan`"))?;
+    let original = original_scenario(&requests, &plan).map_err(Error::failed)?;
+    let scenario = plan
+        .scenario(original)
+        .map_err(|error| fail(&format!("{error:#}")))?;
+
+    // The numbers and names in a file are those of another folder of runs.
+    let stored = &mut experiment.checks;
+    let is_missing = |baseline: &mut String| is_file(&run) || folder.find(baseline).is_err();
+    let missing = stored
+        .baseline
+        .take_if(is_missing)
+        .filter(|_| checks.baseline.is_none());
+    stored.baseline = checks.baseline.or_else(|| stored.baseline.take());
+    stored.tolerance = checks.tolerance.or(stored.tolerance);
+    if !checks.thresholds.is_empty() {
+        stored.thresholds = checks.thresholds;
+    }
+
+    experiment.requests = requests;
+    let mut execution = Execution::new(experiment, server, output);
+    execution.repeated = Some((plan, scenario));
+    if let Some(missing) = missing {
+        execution.sink()(&Event::Notice(format!(
+            "The baseline `{missing}` of the earlier run is not stored here, so this run is not checked against it."
+        )));
+    }
+    Ok(execution)
+}
+
+/// Returns the scenario with the secret values that a plan lacks, if the user or the node has named one.
+fn original_scenario(requests: &RequestChoice, plan: &RunPlan) -> Result<Option<Scenario>, InvalidInput> {
+    let project = requests
+        .project_file
+        .as_deref()
+        .filter(|file| !plan.secrets.is_empty() && is_original_file(file, &plan.scenario));
+    match requests.file.as_deref().or(project) {
+        Some(file) => read_scenario(file).map(Some),
+        None => requests.entered.as_deref().map(parse_untrusted).transpose(),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Chooses the requests of a run: those that the user names, the project's scenario, or those that the node proposes.
 //!
-//! The web UI starts this command, so the same rule holds there.
+//! A job of the API runs this code too, so the same rule holds there.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use cleave_protocol::api::load_tests::SCENARIO_FILE;
 use cleave_protocol::format::plural;
 use cleave_protocol::{HandlerName, InvalidInput};
 
-use super::scenario_file::{read_scenario, read_untrusted};
+use super::scenario_file::read_scenario;
 use super::target::{TargetArg, default_target};
 use super::{Reach, proposals};
 use crate::cli::error::{Error, usage};
@@ -57,11 +57,6 @@ impl Requests {
             read_scenario(file)?,
             &format!("`{}`{ignored}", file.display()),
         )))
-    }
-
-    /// Reads the scenario that the API of a node passes on.
-    pub(super) fn from_standard_input() -> Result<Self, InvalidInput> {
-        Ok(Self::new(read_untrusted()?, "what was entered"))
     }
 
     /// Names the choice in a sentence.

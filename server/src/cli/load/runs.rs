@@ -228,7 +228,7 @@ fn show(args: &ShowArgs) -> Result<(), Error> {
 
 fn diff(args: &DiffArgs) -> Result<(), Error> {
     let run = args.folder.find(&args.run)?;
-    let mut baseline = find_baseline(&args.baseline, &args.tolerance, &args.folder)?;
+    let mut baseline = find_baseline(&args.baseline, args.tolerance.tolerance, &args.folder)?;
     // A name can also select the run itself.
     if baseline.runs.len() > 1 {
         baseline

@@ -14,7 +14,7 @@ use crate::cli::error::{Error, failed};
 use crate::cli::input::read_text;
 
 /// Whether and where a run is stored.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct SavingArgs {
     /// Name of the stored run, for `cleave load show NAME`; several runs can have the same
     #[arg(long, value_name = "NAME", value_parser = name, conflicts_with = "no_save")]
@@ -29,11 +29,11 @@ pub(super) struct SavingArgs {
 }
 
 /// The folder of stored runs.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct FolderArgs {
     /// Folder of stored runs [default: $XDG_STATE_HOME/cleave/runs or ~/.local/state/cleave/runs]
     #[arg(long, value_name = "DIR")]
-    runs_dir: Option<PathBuf>,
+    pub(super) runs_dir: Option<PathBuf>,
 }
 
 impl FolderArgs {
@@ -88,10 +88,6 @@ impl SavingArgs {
             earlier::add_differences(&store, report);
         }
         Ok(Some(store.save(report, self.name.clone(), ended_unix_ms)?))
-    }
-
-    pub(super) fn is_off(&self) -> bool {
-        self.no_save
     }
 
     /// Returns true if the user expects the run to be stored. Otherwise a failure is only a remark.

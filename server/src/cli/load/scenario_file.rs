@@ -28,9 +28,9 @@ fn parse_file(path: &Path) -> Result<Scenario, InvalidInput> {
         .map_err(|problems| describe(&format!("`{}`", path.display()), &text, problems))
 }
 
-/// Reads a scenario from standard input. It is from another person, so it gets no files and no environment.
-pub(super) fn read_untrusted() -> Result<Scenario, InvalidInput> {
-    let text = text::read(std::io::stdin().lock(), CONFIG_BYTES_MAX)
+/// Parses a scenario from another person. It gets no files and no environment.
+pub(super) fn parse_untrusted(text: &str) -> Result<Scenario, InvalidInput> {
+    let text = text::read(text.as_bytes(), CONFIG_BYTES_MAX)
         .map_err(|error| invalid!("cannot read the scenario: {error}"))?;
     Scenario::parse(&text).map_err(|problems| match FileKind::Scenario.mismatch(text.as_bytes()) {
         Some(wrong) => invalid!("{wrong}"),

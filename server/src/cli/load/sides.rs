@@ -1,71 +1,56 @@
-//! The sides of an experiment, from `--compare`, `--split`, `--delay`, `--scale` and `--compare-policies`.
+//! Finds the sides of an experiment, from its choice and the placement of the node.
 
 use cleave_load::node::api::Api;
 use cleave_load::node::placement::requested_placement;
 use cleave_load::node::side::Side;
+use cleave_load::reports::experiment::{SideChoice, check_sides};
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::load_tests::ComparedPlacement;
 use cleave_protocol::api::placement::Mode;
-use cleave_protocol::{InvalidInput, invalid};
 
-use super::LoadArgs;
-use crate::cli::client;
+use crate::cli::client::Client;
 use crate::cli::error::{Error, usage};
 use crate::cli::split::Deployment;
 
-impl LoadArgs {
-    /// Returns true if the user has chosen placements.
-    pub(super) fn names_sides(&self) -> bool {
-        !self.compare.is_empty() || self.split.is_requested()
+/// Returns the sides, the base first. It asks the node only for what the choice leaves open.
+pub(super) async fn resolve(choice: &SideChoice, client: &Client) -> Result<Vec<Side>, Error> {
+    let mut sides = choice.named.clone();
+    if sides.is_empty() || !choice.split.is_empty() {
+        let mut deployment = Deployment::read(client).await?;
+        deployment.placement.delay.take_if(|_| choice.delay.is_some());
+        sides = match choice.split.as_slice() {
+            [] => together_and_apart(&deployment),
+            split => with_split(&deployment, &sides, split)?,
+        };
     }
+    check_sides("--compare", &sides)?;
 
-    /// Returns true if the run has sides. Unless they are named, they are `together` and `apart`.
-    pub(super) fn has_sides(&self) -> bool {
-        self.names_sides()
-            || self.faults.is_requested()
-            || (self.peak.is_requested() && self.scale.scale.is_some())
+    for side in sides.iter_mut().filter(|_| choice.delay.is_some()) {
+        if std::mem::replace(&mut side.placement.delay, choice.delay).is_some() {
+            return Err(usage!(
+                "`{}` has a delay of its own; leave out that or --delay",
+                side.name
+            ));
+        }
     }
-
-    /// Returns the sides, the base first. It asks the node only for what the arguments leave open.
-    pub(super) async fn resolve_sides(&self) -> Result<Vec<Side>, Error> {
-        let client = client::for_server(&self.server);
-        let mut sides = self.compare.clone();
-        if sides.is_empty() || self.split.is_requested() {
-            let mut deployment = Deployment::read(&client).await?;
-            deployment.placement.delay.take_if(|_| self.delay.is_some());
-            sides = if self.split.is_requested() {
-                self.split.sides(&deployment, &sides)?
-            } else {
-                together_and_apart(&deployment)
-            };
+    if let Some((handler, replicas)) = &choice.replicas {
+        let all = Api::new(client)
+            .serving_handlers(std::slice::from_ref(handler))
+            .await?;
+        let found = Deployment::read(client).await?.placement;
+        for side in &mut sides {
+            // A side with replicas of its own takes none from the node.
+            side.placement = requested_placement(&side.placement, &found);
         }
-        check_sides("--compare", &sides)?;
-
-        for side in sides.iter_mut().filter(|_| self.delay.is_some()) {
-            if std::mem::replace(&mut side.placement.delay, self.delay).is_some() {
-                return Err(usage!(
-                    "`{}` has a delay of its own; leave out that or --delay",
-                    side.name
-                ));
-            }
-        }
-        if let Some((handler, replicas)) = &self.scale.scale {
-            let all = Api::new(&client)
-                .serving_handlers(std::slice::from_ref(handler))
-                .await?;
-            let found = Deployment::read(&client).await?.placement;
-            for side in &mut sides {
-                // A side with replicas of its own takes none from the node.
-                side.placement = requested_placement(&side.placement, &found);
-            }
-            sides = sides
-                .into_iter()
-                .map(|side| side.with_replicas(handler, *replicas, &all))
-                .collect();
-        }
-        if self.compare_policies {
-            sides = sides.iter().flat_map(Side::without_and_with_policies).collect();
-        }
-        Ok(sides)
+        sides = sides
+            .into_iter()
+            .map(|side| side.with_replicas(handler, *replicas, &all))
+            .collect();
     }
+    if choice.compares_policies {
+        sides = sides.iter().flat_map(Side::without_and_with_policies).collect();
+    }
+    Ok(sides)
 }
 
 /// Returns both with the transport of the current placement.
@@ -80,17 +65,26 @@ fn together_and_apart(deployment: &Deployment) -> Vec<Side> {
     [Mode::Together, Mode::Apart].map(side).into()
 }
 
-/// Checks the placements of an option, if there are any.
-pub(super) fn check_sides(option: &str, sides: &[Side]) -> Result<(), InvalidInput> {
-    if sides.len() == 1 {
-        return Err(invalid!(
-            "{option} needs at least two placements, e.g. `together,apart`"
+/// Returns the given placements, and the first of them with the split. Without any, the first is the current one without
+/// that split.
+fn with_split(deployment: &Deployment, given: &[Side], split: &[HandlerName]) -> Result<Vec<Side>, Error> {
+    let base = match given.first() {
+        Some(first) => first.placement.clone(),
+        None => deployment.without_split(split)?,
+    };
+    let other = deployment.split(base.clone(), split)?;
+    if let Some(first) = given.first().filter(|_| other == base) {
+        return Err(usage!(
+            "--split changes nothing in `{}`; begin --compare with another placement, such as `together`",
+            first.name
         ));
     }
-    for (index, side) in sides.iter().enumerate() {
-        if sides[..index].iter().any(|earlier| earlier.name == side.name) {
-            return Err(invalid!("{option} names `{}` twice", side.name));
-        }
-    }
-    Ok(())
+
+    let side = |side: ComparedPlacement| Side {
+        name: side.name,
+        placement: side.placement,
+        ..given.first().cloned().unwrap_or_default()
+    };
+    let [base, other] = ComparedPlacement::pair(&base, &other).map(side);
+    Ok(if given.is_empty() { vec![base, other] } else { [given, &[other]].concat() })
 }

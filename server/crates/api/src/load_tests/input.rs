@@ -1,111 +1,243 @@
-//! Checks a request and writes the files that `cleave load` reads.
+//! Turns a request into the task of a job. It adds the limits of the API to the rules of an experiment.
 
-use std::fs;
-use std::path::Path;
+use std::num::NonZeroU16;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::time::Duration;
 
-use cleave_common::atomic_file;
-use cleave_protocol::api::load_tests::{
-    DURATION_MAX_S, LoadTestRequest, MORE_OPTIONS, NAME_BYTES_MAX, PLACEMENTS_MAX, RATE_MAX, SCENARIO_FILE,
+use cleave_load::experiments::job::{Prediction, Repetition, Task};
+use cleave_load::experiments::preflight;
+use cleave_load::experiments::runs::Store;
+use cleave_load::node::side::Side;
+use cleave_load::reports::experiment::{
+    Checks, Experiment, FaultChoice, Kind, LoadChoice, RequestChoice, SideChoice, VISITS, values,
 };
-use cleave_protocol::{InvalidInput, invalid};
+use cleave_load::reports::faults::FaultKind;
+use cleave_load::statistics::knee::Slo;
+use cleave_load_generator::recorder::nanos;
+use cleave_load_model::schedule::Arrivals;
+use cleave_protocol::api::load_tests::{
+    ComparedPlacement, DURATION_MAX_S, LoadTestRequest, NAME_BYTES_MAX, PLACEMENTS_MAX, RATE_MAX,
+};
+use cleave_protocol::transport::Delay;
+use cleave_protocol::{HandlerName, InvalidInput, invalid};
 
-use super::{Error, REPORT_FILE};
+use super::more_options::MoreOptions;
 
-/// Requests per second of `cleave load` without `--rate`.
-const RATE_DEFAULT: f64 = 100.0;
-
-/// Checks a request, and writes its placements into `folder`.
-pub(super) fn prepare(request: &LoadTestRequest, folder: &Path) -> Result<(), Error> {
+/// Returns what a request asks for. `entered` is its scenario, and `project_file` that of the node.
+pub(super) fn task(
+    request: &LoadTestRequest,
+    entered: Option<String>,
+    project_file: Option<PathBuf>,
+) -> Result<Task, InvalidInput> {
     check(request)?;
-    check_more_options(request).map_err(|error| Error::Invalid(error.reason))?;
-    fs::create_dir_all(folder)
-        .map_err(|error| Error::Io(format!("cannot create `{}`: {error}", folder.display())))?;
-    // The report of an earlier test must not be taken for the next one. Usually there is none.
-    let _ = fs::remove_file(folder.join(REPORT_FILE));
-    // Data directories of earlier versions can have a scenario with passwords. Usually there is none.
-    let _ = fs::remove_file(folder.join(SCENARIO_FILE));
-    for (name, text) in request.files() {
-        let file = folder.join(name);
-        atomic_file::write_private(&file, text.as_bytes())
-            .map_err(|error| Error::Io(format!("cannot write `{}`: {error}", file.display())))?;
+    let mut options = MoreOptions::new(&request.more_options)?;
+    options.flag("no-save")?;
+    let requests = RequestChoice {
+        project_file: project_file.filter(|_| entered.is_none()),
+        entered,
+        unconfirmed: request.unconfirmed.clone(),
+        ..RequestChoice::default()
+    };
+
+    let task = match request.repeat {
+        _ if request.predict => Task::Prediction(prediction(request, &mut options)?),
+        Some(_) if has_load_or_placements(request) || !request.split.is_empty() => {
+            return Err(invalid!(
+                "`repeat` has the load and the placements of its run; leave out the others"
+            ));
+        }
+        Some(run) => Task::Repetition(Box::new(Repetition {
+            run: run.to_string(),
+            requests,
+            checks: checks(request, &mut options)?,
+        })),
+        None => Task::Experiment(Box::new(experiment(request, requests, &mut options)?)),
+    };
+    options.finish()?;
+    Ok(task)
+}
+
+fn has_load_or_placements(request: &LoadTestRequest) -> bool {
+    request.rate_per_s.is_some() || request.duration_s.is_some() || !request.compare.is_empty()
+}
+
+fn prediction(request: &LoadTestRequest, options: &mut MoreOptions) -> Result<Prediction, InvalidInput> {
+    if has_load_or_placements(request) || request.scenario.is_some() || !request.thresholds.is_empty() {
+        return Err(invalid!(
+            "`predict` takes only `split`, and the options `merge`, `processes` and `seed`"
+        ));
+    }
+
+    let prediction = Prediction {
+        split: request.split.iter().map(ToString::to_string).collect(),
+        merge: options.value("merge", String::from_str)?,
+        processes: options.value("processes", NonZeroU16::from_str)?.map(u16::from),
+        seed: options.value("seed", u32::from_str)?,
+    };
+    if prediction.processes.is_some() && (prediction.merge.is_some() || !prediction.split.is_empty()) {
+        return Err(invalid!("`processes` excludes `split` and `merge`"));
+    }
+    Ok(prediction)
+}
+
+fn experiment(
+    request: &LoadTestRequest,
+    requests: RequestChoice,
+    options: &mut MoreOptions,
+) -> Result<Experiment, InvalidInput> {
+    let mut rates_per_s: Vec<f64> = request.rate_per_s.into_iter().collect();
+    rates_per_s.extend(options.list("rate", values::rate)?.unwrap_or_default());
+    let side = |side: &ComparedPlacement| Side::new(&side.name, side.placement.clone());
+
+    let experiment = Experiment {
+        requests,
+        load: LoadChoice {
+            rates_per_s,
+            duration_ns: request.duration_s.map(seconds_as_ns),
+            warmup_ns: options.value("warmup", values::time)?.map(nanos),
+            arrivals: options.value("arrivals", arrivals)?,
+            users: options.value("users", u32::from_str)?,
+            seed: options.value("seed", u32::from_str)?,
+        },
+        sides: SideChoice {
+            named: request.compare.iter().map(side).collect(),
+            split: request.split.clone(),
+            focus: request.focus,
+            delay: options.value("delay", Delay::from_str)?,
+            replicas: options.value("scale", values::replicas)?,
+            compares_policies: options.flag("compare-policies")?,
+        },
+        kind: kind(request, options)?,
+        faults: faults(options)?,
+        checks: checks(request, options)?,
+    };
+
+    check_limits(&experiment)?;
+    // A baseline can add what is missing, so the job checks such an experiment when it has read that.
+    if experiment.checks.baseline.is_none() {
+        experiment.check()?;
+    }
+    Ok(experiment)
+}
+
+fn kind(request: &LoadTestRequest, options: &mut MoreOptions) -> Result<Kind, InvalidInput> {
+    if request.is_traffic() {
+        return Ok(Kind::Traffic);
+    }
+    if request.verify {
+        let visits = options.value("visits", u32::from_str)?.unwrap_or(VISITS);
+        return Ok(Kind::Verification { visits });
+    }
+    if options.flag("find-knee")? {
+        let slo = options.value("slo", Slo::from_str)?;
+        return slo
+            .map(Kind::Knee)
+            .ok_or_else(|| invalid!("`find-knee` needs `slo`"));
+    }
+
+    let Some(factor) = options.value("peak", values::factor)? else {
+        return Ok(Kind::Steady);
+    };
+    let operations = options.list("operations", String::from_str)?.unwrap_or_default();
+    Ok(Kind::Peak { factor, operations })
+}
+
+fn faults(options: &mut MoreOptions) -> Result<Option<FaultChoice>, InvalidInput> {
+    let kind = |name: &str| FaultKind::parse(name).ok_or("use killed, slow or overloaded");
+    let Some(kinds) = options.list("faults", kind)? else {
+        return Ok(None);
+    };
+    let handlers = options
+        .list("fault-handlers", HandlerName::from_str)?
+        .unwrap_or_default();
+    Ok(Some(FaultChoice { kinds, handlers }))
+}
+
+fn checks(request: &LoadTestRequest, options: &mut MoreOptions) -> Result<Checks, InvalidInput> {
+    let thresholds = request.thresholds.iter().map(|text| text.parse());
+    let baseline = options.value("baseline", stored_run)?;
+    let tolerance = match baseline {
+        Some(_) => options.value("tolerance", values::tolerance)?,
+        None => None,
+    };
+    Ok(Checks {
+        thresholds: thresholds.collect::<Result<_, _>>()?,
+        baseline,
+        tolerance,
+    })
+}
+
+fn arrivals(name: &str) -> Result<Arrivals, serde_json::Error> {
+    serde_json::from_value(name.into())
+}
+
+/// Refuses a file, which a user of the API must not choose on the node's machine.
+fn stored_run(selector: &str) -> Result<String, &'static str> {
+    if selector.contains('/') || Path::new(selector).extension().is_some_and(|end| end == "json") {
+        return Err("must be the number or the name of a stored run, not a file");
+    }
+    Ok(selector.to_owned())
+}
+
+fn seconds_as_ns(seconds: u32) -> u64 {
+    nanos(Duration::from_secs(seconds.into()))
+}
+
+/// Refuses more load than a node should send to itself.
+fn check_limits(experiment: &Experiment) -> Result<(), InvalidInput> {
+    let highest = experiment.load.rates_per_s.iter().copied().reduce(f64::max);
+    let factor = match experiment.kind {
+        Kind::Peak { factor, .. } => factor,
+        _ => 1.0,
+    };
+    if highest.unwrap_or(preflight::RATE) * factor > RATE_MAX {
+        return Err(invalid!(
+            "`rate` and `peak` must ask for at most {RATE_MAX} requests per second"
+        ));
+    }
+    if experiment.load.warmup_ns > Some(seconds_as_ns(DURATION_MAX_S)) {
+        return Err(invalid!("`warmup` must be at most {DURATION_MAX_S}s"));
     }
     Ok(())
 }
 
-/// Checks what the command would allow, but the API does not: files, and more load than the limits. The command checks the
-/// rest.
-fn check_more_options(request: &LoadTestRequest) -> Result<(), InvalidInput> {
-    let options = &request.more_options;
-    if let Some(name) = options.keys().find(|name| !MORE_OPTIONS.contains(&name.as_str())) {
-        return Err(invalid!(
-            "`more_options` cannot have `{name}`; it takes {}",
-            MORE_OPTIONS.join(", ")
-        ));
-    }
-    let is_file =
-        |run: &String| run.contains('/') || Path::new(run).extension().is_some_and(|end| end == "json");
-    if options.get("baseline").is_some_and(is_file) {
-        return Err(invalid!(
-            "`baseline` must be the number or the name of a stored run, not a file"
-        ));
-    }
-    // Anything but a number is beyond every limit.
-    let number = |text: &str| {
-        text.parse()
-            .ok()
-            .filter(|number| *number >= 0.0)
-            .unwrap_or(f64::INFINITY)
-    };
-    let rates = options.get("rate").into_iter().flat_map(|rates| rates.split(','));
-    let rate = rates.map(number).chain(request.rate_per_s).reduce(f64::max);
-    let factor = options.get("peak").map_or(1.0, |factor| number(factor).max(1.0));
-    if rate.unwrap_or(RATE_DEFAULT) * factor > RATE_MAX {
-        return Err(invalid!(
-            "`rate` and `peak` must be numbers that ask for at most {RATE_MAX} requests per second"
-        ));
-    }
-    let seconds = |time: &String| match time.strip_suffix("ms") {
-        Some(ms) => number(ms) / 1_000.0,
-        None => time.strip_suffix('s').map_or(f64::INFINITY, number),
-    };
-    if options.get("warmup").map_or(0.0, seconds) > f64::from(DURATION_MAX_S) {
-        return Err(invalid!(
-            "`warmup` must be a time in `ms` or `s`, at most {DURATION_MAX_S}s"
-        ));
-    }
-    Ok(())
-}
-
-fn check(request: &LoadTestRequest) -> Result<(), Error> {
-    let invalid = |text: String| Err(Error::Invalid(text));
+fn check(request: &LoadTestRequest) -> Result<(), InvalidInput> {
     if let Some(rate) = request.rate_per_s
         && !(rate > 0.0 && rate <= RATE_MAX)
     {
-        return invalid(format!("`rate_per_s` must be above 0 and at most {RATE_MAX}"));
+        return Err(invalid!("`rate_per_s` must be above 0 and at most {RATE_MAX}"));
     }
     if let Some(seconds) = request.duration_s
         && !(1..=DURATION_MAX_S).contains(&seconds)
     {
-        return invalid(format!("`duration_s` must be from 1 to {DURATION_MAX_S}"));
+        return Err(invalid!("`duration_s` must be from 1 to {DURATION_MAX_S}"));
     }
     if request.compare.len() == 1 || request.compare.len() > PLACEMENTS_MAX {
-        return invalid(format!(
+        return Err(invalid!(
             "`compare` needs 2 to {PLACEMENTS_MAX} placements, or none"
         ));
     }
     if !request.split.is_empty() && !request.compare.is_empty() {
-        return invalid("`split` and `compare` exclude each other".to_owned());
+        return Err(invalid!("`split` and `compare` exclude each other"));
     }
     if request.focus && request.compare.is_empty() {
-        return invalid("`focus` needs placements in `compare`".to_owned());
+        return Err(invalid!("`focus` needs placements in `compare`"));
     }
     if request.verify && request.compare.is_empty() {
-        return invalid("`verify` needs placements in `compare`".to_owned());
+        return Err(invalid!("`verify` needs placements in `compare`"));
     }
     if request.predict && request.repeat.is_some() {
-        return invalid("`predict` and `repeat` exclude each other".to_owned());
+        return Err(invalid!("`predict` and `repeat` exclude each other"));
     }
-    // The name becomes part of a file name and of a list separated by commas.
+    if let Some(name) = &request.name {
+        Store::check_name(name).map_err(|error| invalid!("`name`: {error}"))?;
+        if !request.is_stored() {
+            return Err(invalid!("`name` has no effect, because this run is not stored"));
+        }
+    }
+
+    // In the equivalent command, the name is part of a file name and of a list separated by commas.
     let is_plain = |name: &str| {
         let mut bytes = name.bytes();
         !name.is_empty()
@@ -113,7 +245,7 @@ fn check(request: &LoadTestRequest) -> Result<(), Error> {
             && bytes.all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     };
     match request.compare.iter().find(|side| !is_plain(&side.name)) {
-        Some(side) => invalid(format!(
+        Some(side) => Err(invalid!(
             "`{}` cannot name a placement; use at most {NAME_BYTES_MAX} letters, digits and hyphens",
             side.name
         )),

@@ -5,6 +5,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use cleave_common::api_cpu;
+use cleave_load::experiments::job::{self, Job};
 use cleave_placement::NodeCommand;
 use cleave_protocol::api::load_tests::{LoadFailure, LoadProgress, LoadTest, LoadTestState, SECONDS_MAX};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -17,11 +18,9 @@ const STOP_MAX: Duration = Duration::from_secs(30);
 /// Longest message of a failed test.
 const ERROR_CHARS_MAX: usize = 4_000;
 
-/// A command of `cleave` that reports its progress as JSON.
+/// The process that runs a job, and reports its progress as JSON.
 pub(super) struct LoadProcess {
-    pub(super) arguments: Vec<String>,
-    /// Its standard input.
-    pub(super) input: Option<String>,
+    pub(super) job: Job,
     /// The file with its report, if it writes one.
     pub(super) report: PathBuf,
     /// For the map's traffic, the number of running experiments.
@@ -58,7 +57,11 @@ impl LoadProcess {
                     // A comparison stores its costs early, and can still fail afterwards.
                     let is_broken =
                         exit.failure.is_some() || (exit.status.code().is_none() && !test.is_traffic);
-                    (is_broken || (test.run.is_none() && !has_report)).then(|| exit.describe())
+                    match (test.run.is_some() || has_report, test.is_stopped) {
+                        // Whatever fails after a stop is a consequence of it.
+                        (false, true) => Some("The test was stopped before it had a result.".to_owned()),
+                        (has_result, _) => (is_broken || !has_result).then(|| exit.describe()),
+                    }
                 }
             };
             test.state = if test.error.is_some() {
@@ -96,13 +99,15 @@ impl LoadProcess {
         stop: CancellationToken,
         update: &impl Fn(&dyn Fn(&mut LoadTest)),
     ) -> Result<Exit, String> {
-        let mut child =
-            spawn(&self.arguments).map_err(|error| format!("cannot start `cleave load`: {error}"))?;
+        // JSON has no form for a path that is not UTF-8.
+        let job =
+            serde_json::to_vec(&self.job).map_err(|error| format!("cannot describe the test: {error}"))?;
+        let mut child = spawn().map_err(|error| format!("cannot start `cleave load`: {error}"))?;
         let pipe = child.stdin.take();
         let writing = async {
-            if let (Some(mut pipe), Some(input)) = (pipe, &self.input) {
+            if let Some(mut pipe) = pipe {
                 // Fails only if the process has ended, and its result says why.
-                let _ = pipe.write_all(input.as_bytes()).await;
+                let _ = pipe.write_all(&job).await;
             }
         };
         tokio::join!(writing, follow(child, stop, STOP_MAX, update)).1
@@ -119,10 +124,10 @@ impl Exit {
     }
 }
 
-fn spawn(arguments: &[String]) -> std::io::Result<Child> {
+fn spawn() -> std::io::Result<Child> {
     let program = NodeCommand::current_binary()?;
     Command::new(program.path)
-        .args(arguments)
+        .args(job::COMMAND)
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
@@ -186,6 +191,13 @@ pub(super) fn apply(test: &mut LoadTest, progress: &LoadProgress) {
                 test.seconds.remove(0);
             }
             test.seconds.push(second.clone());
+        }
+        LoadProgress::Estimate(estimate) => {
+            let mut known = test.estimates.iter_mut();
+            match known.find(|known| known.placement == estimate.placement) {
+                Some(known) => known.clone_from(estimate),
+                None => test.estimates.push(estimate.clone()),
+            }
         }
         LoadProgress::Stored(run) => test.run = Some(*run),
         LoadProgress::Failed(_) => {}

@@ -1,13 +1,17 @@
-//! Tests of the request, its files and the progress. The process itself is tested from outside.
+//! Tests of the request and the progress. The process itself is tested from outside.
 
 use std::process::Stdio;
 use std::time::Duration;
 
+use cleave_load::experiments::job::Task;
 use cleave_protocol::TransportOptions;
-use cleave_protocol::api::load_tests::{ComparedPlacement, LoadProgress, LoadTestSecond, SECONDS_MAX};
+use cleave_protocol::api::load_tests::{
+    ComparedPlacement, LoadEstimate, LoadProgress, LoadTestSecond, MORE_OPTIONS, SECONDS_MAX,
+};
 use cleave_protocol::api::placement::{Mode, Placement};
+use serde_json::json;
 
-use super::input::prepare;
+use super::input::task;
 use super::process::{apply, follow};
 use super::*;
 
@@ -22,13 +26,19 @@ fn side(name: &str, mode: Mode) -> ComparedPlacement {
 }
 
 fn error(request: &LoadTestRequest) -> String {
-    let folder = tempfile::tempdir().unwrap();
-    prepare(request, folder.path()).unwrap_err().to_string()
+    task(request, None, None).unwrap_err().reason
+}
+
+fn with_options(options: &[(&str, &str)]) -> LoadTestRequest {
+    let owned = |&(name, value): &(&str, &str)| (name.to_owned(), value.to_owned());
+    LoadTestRequest {
+        more_options: options.iter().map(owned).collect(),
+        ..LoadTestRequest::default()
+    }
 }
 
 #[test]
-fn load_reads_the_files_of_a_request() {
-    let folder = tempfile::tempdir().unwrap();
+fn request_is_an_experiment_with_the_values_of_the_command_line() {
     let groups = Placement {
         mode: Mode::Groups,
         groups: vec![vec!["cart".parse().unwrap()]],
@@ -37,17 +47,66 @@ fn load_reads_the_files_of_a_request() {
     };
     let after = ComparedPlacement {
         name: "after".to_owned(),
-        placement: groups.clone(),
+        placement: groups,
     };
     let request = LoadTestRequest {
         compare: vec![side("together", Mode::Together), after],
-        ..LoadTestRequest::default()
+        thresholds: vec!["p99<50ms".to_owned()],
+        duration_s: Some(2),
+        ..with_options(&[
+            ("rate", "50,100/s"),
+            ("warmup", "1m"),
+            ("arrivals", "constant"),
+            ("delay", "1ms"),
+            ("faults", ""),
+            ("fault-handlers", "cart,ad"),
+            ("baseline", "main"),
+            ("tolerance", "50%"),
+        ])
     };
-    prepare(&request, folder.path()).unwrap();
-    let toml = std::fs::read_to_string(folder.path().join("after.toml")).unwrap();
-    let read = cleave_load::node::side::Side::parse("after", &toml).unwrap();
-    assert_eq!(read.placement, groups);
-    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
+    let expected = json!({"experiment": {
+        "requests": {"entered": "# TOML"},
+        "load": {
+            "rates_per_s": [50.0, 100.0], "arrivals": "constant",
+            "duration_ns": 2_000_000_000_u64, "warmup_ns": 60_000_000_000_u64,
+        },
+        "sides": {"named": request.compare, "delay": "1ms"},
+        "faults": {"handlers": ["cart", "ad"]},
+        "checks": {"thresholds": ["p99<50ms"], "baseline": "main", "tolerance": 0.5},
+    }});
+
+    let found = task(&request, Some("# TOML".to_owned()), Some("scenario.toml".into())).unwrap();
+
+    assert_eq!(found, serde_json::from_value::<Task>(expected).unwrap());
+    let handed_over = serde_json::to_string(&found).unwrap();
+    assert_eq!(serde_json::from_str::<Task>(&handed_over).unwrap(), found);
+}
+
+#[test]
+fn each_offered_option_is_read() {
+    for name in MORE_OPTIONS {
+        let mut request = with_options(&[(name, "/")]);
+        let needed = match name {
+            "slo" => Some(("find-knee", "")),
+            "operations" => Some(("peak", "2")),
+            "fault-handlers" => Some(("faults", "")),
+            "tolerance" => Some(("baseline", "main")),
+            _ => None,
+        };
+        request
+            .more_options
+            .extend(with_options(needed.as_slice()).more_options);
+        request.predict = matches!(name, "merge" | "processes");
+        if name == "visits" {
+            request.verify = true;
+            request.compare = vec![side("together", Mode::Together), side("apart", Mode::Apart)];
+        }
+
+        if let Err(error) = task(&request, None, None) {
+            assert!(error.reason.starts_with("invalid value"), "{name}: {error}");
+        }
+    }
+    assert!(error(&with_options(&[("slo", "p99<1s")])).contains("`slo` has no effect"));
 }
 
 #[test]
@@ -79,10 +138,6 @@ fn refuses_values_outside_the_limits() {
 
 #[test]
 fn more_options_name_no_file_and_stay_within_the_limits() {
-    let with = |name: &str, value: &str| LoadTestRequest {
-        more_options: [(name.to_owned(), value.to_owned())].into(),
-        ..LoadTestRequest::default()
-    };
     let refused = [
         ("html", "report.html"),
         ("baseline", "main.json"),
@@ -94,16 +149,18 @@ fn more_options_name_no_file_and_stay_within_the_limits() {
         ("warmup", "2days"),
     ];
     for (name, value) in refused {
-        assert!(error(&with(name, value)).contains(name), "{name}={value}");
+        assert!(
+            error(&with_options(&[(name, value)])).contains(name),
+            "{name}={value}"
+        );
     }
-    let folder = tempfile::tempdir().unwrap();
     for (name, value) in [
         ("baseline", "main"),
-        ("rate", "10,20"),
+        ("rate", "20000"),
         ("peak", "200"),
         ("warmup", "500ms"),
     ] {
-        prepare(&with(name, value), folder.path()).unwrap();
+        task(&with_options(&[(name, value)]), None, None).unwrap();
     }
 }
 
@@ -120,6 +177,22 @@ fn progress_is_bounded() {
     apply(&mut test, &LoadProgress::Stored(17));
     assert_eq!((test.seconds.len(), test.seconds[0].requests), (SECONDS_MAX, 1));
     assert_eq!(test.run, Some(17));
+}
+
+#[test]
+fn each_placement_keeps_its_latest_estimate() {
+    let estimate = |placement: &str, pairs| LoadEstimate {
+        placement: placement.to_owned(),
+        pairs,
+        ..LoadEstimate::default()
+    };
+    let mut test = LoadTest::default();
+
+    for (placement, pairs) in [("apart", 10), ("groups", 10), ("apart", 20)] {
+        apply(&mut test, &LoadProgress::Estimate(estimate(placement, pairs)));
+    }
+
+    assert_eq!(test.estimates, [estimate("apart", 20), estimate("groups", 10)]);
 }
 
 #[tokio::test]
@@ -147,7 +220,7 @@ async fn entered_scenario_belongs_to_its_user_and_ends_with_its_run() {
     let mut tests = LoadTests::new(data, data, unused, unused, Clock::system(), Tasks::new());
     // The default store is in the home directory.
     tests.store = Store::new(data);
-    std::fs::write(data.join("7.json"), "").unwrap();
+    fs::write(data.join("7.json"), "").unwrap();
     *tests.current.lock() = Some(Current {
         test: LoadTest {
             run: Some(7),

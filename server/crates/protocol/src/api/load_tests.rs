@@ -1,9 +1,12 @@
 //! `load-tests`: starts `cleave load` against this node's own ingress, and reports its progress.
 
+mod estimate;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::estimate::LoadEstimate;
 use super::placement::{Mode, Placement};
 use crate::format::shell_word;
 use crate::name::HandlerName;
@@ -89,8 +92,8 @@ pub struct LoadTestRequest {
     /// Number of a stored run to repeat. It can be combined with `name`, `thresholds` and the option `baseline`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repeat: Option<u32>,
-    /// Further options of the command without their dashes, such as `{"peak": "3"}`. The value of a flag is empty. Options
-    /// that name a file or a host are refused.
+    /// Further options of the command without their dashes, such as `{"peak": "3"}`. Values are written as on the
+    /// command line, and that of a flag is empty. Options that name a file or a host are refused.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub more_options: BTreeMap<String, String>,
 }
@@ -152,6 +155,12 @@ pub struct LoadTest {
     pub notices: Vec<String>,
     /// Results of the last [`SECONDS_MAX`] seconds, oldest first.
     pub seconds: Vec<LoadTestSecond>,
+    /// What a comparison has found so far, for each placement but the base.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub estimates: Vec<LoadEstimate>,
+    /// True from the request to stop the test.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_stopped: bool,
     /// Number of the stored run. A comparison stores its costs before it injects faults, and so before it ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<u32>,
@@ -308,6 +317,8 @@ pub enum LoadProgress {
     Notice(String),
     /// Results of the last second.
     Second(LoadTestSecond),
+    /// What a comparison has found so far.
+    Estimate(LoadEstimate),
     /// Number under which the run is stored.
     Stored(u32),
     /// Why the command ends without a stored run or a report.

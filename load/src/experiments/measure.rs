@@ -1,0 +1,288 @@
+//! Runs an `Experiment`. A measurement holds a lease of the node, and its report has what the node was meanwhile.
+
+mod plans;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use cleave_common::clock::Clock;
+use cleave_load_generator::progress::{Event, Sink};
+use cleave_load_generator::stop::Stop;
+use cleave_protocol::api::experiments::{ExperimentKind, NewExperiment};
+use cleave_protocol::api::handlers::Handler;
+use cleave_report::format::list;
+
+use self::plans::SingleLoad;
+use crate::experiments::compare::{self, Compare};
+use crate::experiments::focus::NotReached;
+use crate::experiments::once::{self, OnceReport};
+use crate::experiments::run::{self, Options, active_faults};
+use crate::experiments::runs::calls;
+use crate::experiments::verify::report::VerifyReport;
+use crate::experiments::verify::{self, Verify};
+use crate::experiments::{faults, peak, preflight, scale};
+use crate::node::api::Api;
+use crate::node::lease::Lease;
+use crate::node::side::Side;
+use crate::reports::experiment::{Experiment, Kind, RequestChoice};
+use crate::reports::focus::Focus;
+use crate::reports::plan::{Measurement, RunPlan};
+use crate::reports::report::{ModuleVersion, Report};
+use crate::statistics::rounds::ComparisonTiming;
+
+/// Default time limit of a comparison.
+const COMPARE_DURATION: Duration = Duration::from_secs(90);
+/// Default time limit of a comparison that answers one question, at one load.
+const FOCUS_DURATION: Duration = Duration::from_secs(45);
+/// Default time limit of a search for knees, which measures more loads.
+const KNEE_DURATION: Duration = Duration::from_secs(300);
+
+/// What the choices of an experiment mean for one target.
+#[derive(Debug, Clone)]
+pub struct Setting {
+    /// The target, the scenario and the seed.
+    pub options: Options,
+    /// The sides, the base first.
+    pub sides: Vec<Side>,
+    /// The plan of an earlier run of the experiment, whose schedule is sent again.
+    pub repeated: Option<RunPlan>,
+    /// What the baseline has spent its time on.
+    pub baseline_focus: Option<Focus>,
+    /// True if the node has proposed the requests.
+    pub has_proposed_requests: bool,
+    /// True if the target is a demo shop that runs only for this.
+    pub is_demo: bool,
+    /// Largest number of child processes that the node starts.
+    pub children_max: usize,
+}
+
+/// The result of an experiment.
+pub enum Outcome {
+    Measured(Box<Report>),
+    Verified(Box<VerifyReport>),
+    Tried(OnceReport),
+}
+
+/// Runs the experiment. If faults follow a comparison, `before_faults` gets its costs, so that nobody waits for them.
+pub async fn run(
+    experiment: &Experiment,
+    setting: &Setting,
+    stop: &Stop,
+    sink: &Sink,
+    before_faults: impl FnOnce(&mut Report),
+) -> anyhow::Result<Outcome> {
+    let options = &setting.options;
+    let report = match experiment.kind {
+        Kind::Once => {
+            let tried = stop.or_stopped(Box::pin(once::run(options.clone()))).await;
+            return Ok(Outcome::Tried(tried.context("stopped before the last step")??));
+        }
+        Kind::Verification { visits } => {
+            let verify = Verify {
+                options: options.clone(),
+                sides: setting.sides.clone(),
+                visits: visits as usize,
+            };
+            let report = Box::pin(verify::run(&verify, stop, sink)).await?;
+            return Ok(Outcome::Verified(Box::new(report)));
+        }
+        Kind::Traffic => {
+            let (options, load) = SingleLoad::choose(&experiment.load, options, stop, sink).await?;
+            run::run(&options, load.rate_per_s, load.warmup, load.duration, stop, sink).await?
+        }
+        Kind::Steady | Kind::Knee(_) | Kind::Peak { .. } => {
+            let measuring = async |lease: &Lease| {
+                let mut report = measure(experiment, setting, lease).await?;
+                add_benefits(experiment, setting, &mut report, lease, before_faults).await;
+                Ok(report)
+            };
+            let new = lease_request(experiment, setting);
+            Lease::hold(&options.server, &options.target, &new, stop, sink, measuring).await?
+        }
+    };
+    Ok(Outcome::Measured(Box::new(report)))
+}
+
+/// Describes the experiment to the node.
+fn lease_request(experiment: &Experiment, setting: &Setting) -> NewExperiment {
+    let scenario = &setting.options.scenario.name;
+    let names: Vec<&String> = setting.sides.iter().map(|side| &side.name).collect();
+    let (kind, title) = if !names.is_empty() {
+        let title = format!("comparison of {}", list(&names));
+        (ExperimentKind::Comparison, title)
+    } else if experiment.sides.compares_policies || experiment.sides.replicas.is_some() {
+        let title = format!("comparison with \"{scenario}\"");
+        (ExperimentKind::Comparison, title)
+    } else {
+        (ExperimentKind::LoadTest, format!("load test \"{scenario}\""))
+    };
+    NewExperiment { kind, title }
+}
+
+/// Runs the load, then counts the calls of each operation.
+async fn measure(experiment: &Experiment, setting: &Setting, lease: &Lease) -> anyhow::Result<Report> {
+    let options = &setting.options;
+    if let Some(faults) = &experiment.faults {
+        // A wrong name must not show only after the costs.
+        Api::new(&options.server)
+            .serving_handlers(&faults.handlers)
+            .await?;
+    }
+    preflight::warn_of_busy_machine(options, &lease.sink).await;
+
+    let started_unix_ms = Clock::system().now_ms();
+    let handlers = served_handlers(options).await.unwrap_or_default();
+    let mut faults = active_faults(options).await;
+    let mut report = Box::pin(send_load(experiment, setting, lease)).await?;
+    // A later fault is not part of a comparison, because it ends that.
+    if lease_request(experiment, setting).kind == ExperimentKind::LoadTest {
+        faults.extend(active_faults(options).await);
+    }
+    report.started_unix_ms = Some(started_unix_ms);
+    report.modules = handlers.iter().cloned().map(ModuleVersion::from).collect();
+    if !report.comparisons.is_empty() {
+        report.notes.extend(unseen_parts(&handlers, &report));
+    }
+    report.faults = BTreeSet::from_iter(faults).into_iter().collect();
+    report.experiment = Some(Box::new(Experiment {
+        requests: RequestChoice::default(),
+        ..experiment.clone()
+    }));
+    if let Some(plan) = &mut report.plan {
+        plan.demo = setting.is_demo;
+    }
+
+    if !report.interrupted && report.has_traces() {
+        report.operation_calls = calls::count(options, &lease.stop).await;
+    }
+    report.changes = lease.changes().await;
+    if report.ended_by().is_some() {
+        report.operation_calls.clear();
+    }
+    Ok(report)
+}
+
+/// Returns the handlers that the target serves. Fails if it is another server than the node.
+async fn served_handlers(options: &Options) -> anyhow::Result<Vec<Handler>> {
+    let api = Api::new(&options.server);
+    api.check_target(&options.target).await?;
+    api.handlers().await
+}
+
+/// Names the composed files that have run whole. Their inner calls are missing from the cost of a split.
+fn unseen_parts(handlers: &[Handler], report: &Report) -> Vec<String> {
+    let is_used = |handler: &&Handler| {
+        report
+            .used_modules()
+            .any(|module| module.name == handler.name.as_str())
+    };
+    let note = |handler: &Handler| {
+        let whole = handler
+            .composition
+            .as_ref()
+            .filter(|file| file.can_come_apart())?;
+        Some(format!(
+            "the {} parts of `{}` have stayed together; to split them too, deploy its file with --parts",
+            whole.parts, handler.name
+        ))
+    };
+    handlers.iter().filter(is_used).filter_map(note).collect()
+}
+
+/// Injects the faults that follow a comparison.
+async fn add_benefits(
+    experiment: &Experiment,
+    setting: &Setting,
+    report: &mut Report,
+    lease: &Lease,
+    before_faults: impl FnOnce(&mut Report),
+) {
+    let Some(choice) = &experiment.faults else {
+        return;
+    };
+    if !experiment.is_comparison() || lease.stop.is_stopped() {
+        return;
+    }
+
+    // A repeated run has none in its plan if it was stopped before them.
+    let repeated = match setting.repeated.as_ref().map(|plan| &plan.measurement) {
+        Some(Measurement::Comparison(plan)) => plan.faults.as_deref().cloned(),
+        _ => None,
+    };
+    let plan = repeated.unwrap_or_else(|| choice.after_costs(&experiment.sides.split, setting, report));
+
+    for answer in report.latency_answers() {
+        (lease.sink)(&Event::Notice(answer));
+    }
+    before_faults(report);
+
+    Box::pin(faults::add_to(report, &setting.options, plan, lease)).await;
+    report.changes = lease.changes().await;
+}
+
+async fn send_load(experiment: &Experiment, setting: &Setting, lease: &Lease) -> anyhow::Result<Report> {
+    if let Some(plan) = &setting.repeated {
+        return plan.repeat(setting.options.clone(), lease).await;
+    }
+    if experiment.is_comparison() {
+        return compare_costs(experiment, setting, lease).await;
+    }
+    if let Some(plan) = experiment.scale_plan(setting.children_max) {
+        return scale::run(&setting.options, &plan, lease).await;
+    }
+
+    let Lease { stop, sink, .. } = lease;
+    let (options, load) = SingleLoad::choose(&experiment.load, &setting.options, stop, sink).await?;
+    if let Some(plan) = experiment.fault_plan(&options.scenario, &setting.sides, load.rate_per_s) {
+        return faults::run(&options, &plan, lease).await;
+    }
+    match experiment.peak_plan(&setting.sides, &load) {
+        Some(plan) => peak::run(&options, &plan, lease).await,
+        None => run::run(&options, load.rate_per_s, load.warmup, load.duration, stop, sink).await,
+    }
+}
+
+async fn compare_costs(experiment: &Experiment, setting: &Setting, lease: &Lease) -> anyhow::Result<Report> {
+    let Experiment { load, sides, .. } = experiment;
+    let (slo, usual_budget) = match &experiment.kind {
+        Kind::Knee(slo) => (Some(slo.clone()), KNEE_DURATION),
+        _ if sides.has_focus() => (None, FOCUS_DURATION),
+        _ => (None, COMPARE_DURATION),
+    };
+    let budget = load.duration_ns.map_or(usual_budget, Duration::from_nanos);
+    let mut timing = ComparisonTiming::within(budget, setting.sides.len());
+    timing.warmup = load.warmup_ns.map_or(timing.warmup, Duration::from_nanos);
+
+    let mut compare = Compare {
+        options: setting.options.clone(),
+        sides: setting.sides.clone(),
+        rates_per_s: load.rates_per_s.clone(),
+        slo,
+        budget,
+        timing,
+        focus: None,
+        baseline_focus: setting.baseline_focus.clone(),
+        repeated: None,
+    };
+    if sides.has_focus() {
+        // Replicas of a monolith move all handlers, but the question is still about the split ones.
+        let named = if sides.named.is_empty() { &sides.split[..] } else { &[] };
+        compare
+            .focus_on_moved_handlers(named, &lease.stop, &lease.sink)
+            .await?;
+    }
+
+    // A start page often calls nobody, and then shows only the way from the ingress.
+    if let Some(focus) = compare.focus.as_ref().filter(|focus| !focus.unreached.is_empty())
+        && setting.has_proposed_requests
+        && focus.has_no_inner_call
+        && sides.split.is_empty()
+    {
+        bail!(NotReached {
+            scenario: compare.options.scenario.name.clone(),
+            handlers: focus.unreached.clone()
+        });
+    }
+    compare::run(&compare, lease).await
+}
