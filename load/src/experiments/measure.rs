@@ -129,7 +129,10 @@ async fn measure(experiment: &Experiment, setting: &Setting, lease: &Lease) -> a
             .serving_handlers(&faults.handlers)
             .await?;
     }
-    preflight::warn_of_busy_machine(options, &lease.sink).await;
+    // The report of a single question comes within seconds, and has the same warning.
+    if !experiment.sides.has_focus() {
+        preflight::warn_of_busy_machine(options, &lease.sink).await;
+    }
 
     let started_unix_ms = Clock::system().now_ms();
     let handlers = served_handlers(options).await.unwrap_or_default();
@@ -154,7 +157,7 @@ async fn measure(experiment: &Experiment, setting: &Setting, lease: &Lease) -> a
     }
 
     if !report.interrupted && report.has_traces() {
-        report.operation_calls = calls::count(options, &lease.stop).await;
+        report.operation_calls = calls::count(options, !setting.sides.is_empty(), &lease.stop).await;
     }
     report.changes = lease.changes().await;
     if report.ended_by().is_some() {

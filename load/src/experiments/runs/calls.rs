@@ -20,22 +20,26 @@ use crate::reports::calls::{EdgeCalls, OperationCalls};
 const DRAW: u64 = 0;
 /// Number of the first user. Higher than those of a run, which may have left something behind, such as a full cart.
 const FIRST_USER: u64 = 1_000_000;
-/// Time after which a server that limits its traces per second has forgotten those of the run.
+/// Time after which a server that limits its traces per second has forgotten those of the run. Sides have limits
+/// of their own.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Time limit for the traces to be complete.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Sends each operation once and counts its calls. An operation is missing if a request fails or has no complete trace.
 /// Returns nothing if `stop` comes first.
-pub async fn count(options: &Options, stop: &Stop) -> Vec<OperationCalls> {
-    let counted = stop.or_stopped(count_all(options)).await;
+pub async fn count(options: &Options, had_sides: bool, stop: &Stop) -> Vec<OperationCalls> {
+    let counted = stop.or_stopped(count_all(options, had_sides)).await;
     counted.and_then(Result::ok).unwrap_or_default()
 }
 
-async fn count_all(options: &Options) -> anyhow::Result<Vec<OperationCalls>> {
+async fn count_all(options: &Options, had_sides: bool) -> anyhow::Result<Vec<OperationCalls>> {
     let api = Api::new(&options.server);
     let work = prepare(options).await?.work;
-    tokio::time::sleep(PAUSE).await;
+    if !had_sides {
+        tokio::time::sleep(PAUSE).await;
+    }
+
     let mut traced = Vec::new();
     for (user, operation) in (FIRST_USER..).zip(&options.scenario.operations) {
         if let Some(traces) = perform(&work, operation, user, DRAW).await {
