@@ -130,7 +130,7 @@ async fn measure(experiment: &Experiment, setting: &Setting, lease: &Lease) -> a
             .await?;
     }
     // The report of a single question comes within seconds, and has the same warning.
-    if !experiment.sides.has_focus() {
+    if !(experiment.sides.has_focus() && experiment.kind == Kind::Steady) {
         preflight::warn_of_busy_machine(options, &lease.sink).await;
     }
 
