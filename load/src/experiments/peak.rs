@@ -2,8 +2,8 @@
 //!
 //! Operations of the scenario can be measured one after the other, so that a report compares them under the same load,
 //! such as a call with the same call through a queue. If the target is a Cleave, the depth of its queues is read too.
-//! Each side ends when they are empty, so it does not disturb the next one. Without sides, the node is measured as it
-//! is, or without and with its policies.
+//! A peak loads the machine, so one side works at a time, and ends when the queues are empty. Without sides, the node is
+//! measured as it is, or its placement without and with policies.
 
 mod queue_depth;
 
@@ -11,19 +11,21 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Context, ensure};
 use cleave_load_generator::open_loop::OpenLoopPlan;
 use cleave_load_generator::progress::Event;
 use cleave_load_generator::timeline::SLICES_MAX;
 use cleave_load_model::scenario::Scenario;
-use cleave_protocol::api::experiments::Overlay;
 use cleave_report::format;
 
 use crate::experiments::driver::{Driver, Outcome};
 use crate::experiments::run::{Options, check_thresholds};
+use crate::node::api::Api;
 use crate::node::lease::Lease;
-use crate::node::placement::PlacementSwitch;
 use crate::node::policies::FallbackCounter;
 use crate::node::query_counter::QueryCounter;
+use crate::node::side::Side;
+use crate::node::sides::Sides;
 use crate::reports::peak::{PeakReport, PeakSide};
 use crate::reports::plan::{Measurement, PeakBlock, PeakPlan, RunPlan};
 use crate::reports::report::{PlacementResult, Report};
@@ -32,15 +34,14 @@ use queue_depth::QueueReader;
 
 /// Shortest time between two readings of the queues.
 const READ_INTERVAL_MIN: Duration = Duration::from_millis(50);
+const STOPPED: &str = "stopped before the first peak";
 
 /// Measures all sides one after the other. After a stop, the report covers the part that ran.
 pub async fn run(options: &Options, plan: &PeakPlan, lease: &Lease) -> anyhow::Result<Report> {
     let scenarios = plan.scenarios(&options.scenario)?;
     let (mut driver, current) = Driver::of_any_target(options, &lease.stop, &lease.sink).await?;
-    let mut switch = match plan.sides.as_slice() {
-        [] => None,
-        sides => Some(PlacementSwitch::new(lease, &driver.api, sides).await?),
-    };
+    driver.set_up().await?;
+    let running = start_sides(plan, lease, &driver.api, &current).await?;
 
     let blocks = plan.blocks(&current);
     let seconds = Duration::from_nanos(plan.warmup_ns.saturating_add(plan.duration_ns())).as_secs()
@@ -62,24 +63,16 @@ pub async fn run(options: &Options, plan: &PeakPlan, lease: &Lease) -> anyhow::R
         policies,
     } in blocks
     {
-        let is_applied = match &mut switch {
-            Some(switch) => switch.apply(side).await?,
-            None if policies.is_some() => {
-                lease
-                    .apply(&Overlay {
-                        policies,
-                        ..Overlay::default()
-                    })
-                    .await?
-            }
-            None => true,
-        };
-        if !is_applied {
-            break;
-        }
-
         let scenario = &scenarios[scenario];
-        let (side, side_totals) = measure(&mut driver, plan, scenario, &name).await?;
+        let (side, side_totals) = match &running {
+            Some(running) => {
+                let mut of_side = driver.of_side(running, side);
+                let measured = measure(&mut of_side, plan, scenario, &name).await?;
+                driver.notes.append(&mut of_side.notes);
+                measured
+            }
+            None => measure(&mut driver, plan, scenario, &name).await?,
+        };
         if !lease.is_undisturbed().await {
             break;
         }
@@ -90,10 +83,10 @@ pub async fn run(options: &Options, plan: &PeakPlan, lease: &Lease) -> anyhow::R
             break;
         }
     }
-    anyhow::ensure!(!sides.is_empty(), "stopped before the first peak");
+    ensure!(!sides.is_empty(), STOPPED);
     driver
         .notes
-        .extend(switch.into_iter().flat_map(|switch| switch.notes));
+        .extend(running.into_iter().flat_map(|running| running.notes));
 
     let peak = plan.peak();
     let seconds = |ns: u64| Duration::from_nanos(ns).as_secs_f64();
@@ -113,6 +106,26 @@ pub async fn run(options: &Options, plan: &PeakPlan, lease: &Lease) -> anyhow::R
     Ok(report)
 }
 
+/// Starts the sides of the plan. Returns `None` if the target is measured as it is. `current` names its placement.
+async fn start_sides<'l>(
+    plan: &PeakPlan,
+    lease: &'l Lease,
+    api: &Api,
+    current: &str,
+) -> anyhow::Result<Option<Sides<'l>>> {
+    let mut sides = match plan.sides.as_slice() {
+        [] if plan.compares_policies => {
+            let placement = api.placement().await.context("read the placement")?.desired;
+            let both = Side::new(current, placement).without_and_with_policies();
+            Sides::new(lease, api, &both).await?.with_network_everywhere()
+        }
+        [] => return Ok(None),
+        named => Sides::new(lease, api, named).await?,
+    };
+    ensure!(sides.start().await?, STOPPED);
+    Ok(Some(sides))
+}
+
 /// Measures one side, and waits until the queues are empty.
 async fn measure(
     driver: &mut Driver<'_>,
@@ -127,8 +140,6 @@ async fn measure(
         format::significant(plan.rate_per_s * plan.factor),
         humantime::format_duration(duration)
     ));
-    // The statements of the setup are not those of the mix.
-    driver.set_up().await?;
     let queries = QueryCounter::start(driver.meter.api()).await;
     let interval = READ_INTERVAL_MIN.max(duration / SLICES_MAX as u32);
     let mut queues = driver

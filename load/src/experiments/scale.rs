@@ -2,7 +2,8 @@
 //!
 //! A closed loop runs on five sides: one process, one process per handler, and replicas of one handler, of every handler
 //! and of the monolith. The result is the throughput per core. It is valid even if the machine has too few cores to run
-//! all replicas side by side. Every round starts all child processes again, in ABBA order.
+//! all replicas side by side. All sides start and warm up once. A closed loop loads the machine, so they then work one
+//! at a time, in ABBA order.
 
 mod cpu_usage;
 mod dedicated;
@@ -20,11 +21,12 @@ use crate::experiments::driver::Driver;
 use crate::experiments::run::Options;
 use crate::node::api::Api;
 use crate::node::lease::Lease;
-use crate::node::placement::PlacementSwitch;
 use crate::node::server_stats::ServerStats;
 use crate::node::side::Side;
+use crate::node::sides::Sides;
 use crate::reports::plan::ScalePlan;
 use crate::reports::report::Report;
+use crate::reports::report::warnings::ERRORS_MAX;
 use crate::reports::scale::{VARIANTS, Variant};
 use crate::statistics::rounds;
 use crate::statistics::totals::PlacementTotals;
@@ -32,6 +34,11 @@ use crate::statistics::totals::PlacementTotals;
 /// Time reserved for the end of the lease.
 const RESERVE: Duration = Duration::from_secs(3);
 const ROUNDS_MAX: usize = 12;
+/// Longest unrecorded time at the start of a block, in which the users fall out of step.
+const LEAD_IN_MAX: Duration = Duration::from_millis(500);
+/// Largest number of closed loops that warm up a side.
+const WARM_UP_PASSES_MAX: usize = 4;
+const STOPPED: &str = "stopped before every placement was measured once";
 
 /// Result of one variant in one round.
 #[derive(Debug, Clone)]
@@ -60,12 +67,20 @@ pub async fn run(options: &Options, plan: &ScalePlan, lease: &Lease) -> anyhow::
     plan.check(&handlers)?;
 
     let sides = VARIANTS.map(|variant| plan.side(variant, &handlers, &status.desired));
+    let driver = Driver::new(options, &lease.stop, &lease.sink).await?;
+    driver.set_up().await?;
+    driver.phase("starting the processes of all placements".to_owned());
+    let mut running = Sides::new(lease, &api, &sides).await?;
+    ensure!(running.start().await?, STOPPED);
+
     let operations = options.scenario.operations.len();
     let mut run = Run {
         plan,
         lease,
-        driver: Driver::new(options, &lease.stop, &lease.sink).await?,
-        placements: PlacementSwitch::new(lease, &api, &sides).await?,
+        side_drivers: (0..sides.len())
+            .map(|side| driver.of_side(&running, side))
+            .collect(),
+        driver,
         totals: sides
             .iter()
             .map(|side| PlacementTotals::new(&side.name, operations))
@@ -73,11 +88,9 @@ pub async fn run(options: &Options, plan: &ScalePlan, lease: &Lease) -> anyhow::
         sides: sides.to_vec(),
         rounds: Vec::new(),
     };
+    run.warm_up().await?;
     run.measure(began).await?;
-    ensure!(
-        !run.rounds.is_empty(),
-        "stopped before every placement was measured once"
-    );
+    ensure!(!run.rounds.is_empty(), STOPPED);
     Ok(run.report())
 }
 
@@ -153,7 +166,8 @@ struct Run<'s> {
     plan: &'s ScalePlan,
     lease: &'s Lease,
     driver: Driver<'s>,
-    placements: PlacementSwitch<'s>,
+    /// Send to one side each.
+    side_drivers: Vec<Driver<'s>>,
     /// The requests of each side in the complete rounds.
     totals: Vec<PlacementTotals>,
     /// The variants, in the order of [`VARIANTS`].
@@ -163,6 +177,25 @@ struct Run<'s> {
 }
 
 impl Run<'_> {
+    /// Runs the closed loop on each side until hardly a request fails. A side sheds requests while its handlers start
+    /// the instances for so many users.
+    async fn warm_up(&mut self) -> anyhow::Result<()> {
+        let length = Duration::from_nanos(self.plan.warmup_ns);
+        for (side, driver) in self.sides.iter().zip(&mut self.side_drivers) {
+            let label = format!("{}, warm-up", side.name);
+            driver.phase(label.clone());
+            for _ in 0..WARM_UP_PASSES_MAX {
+                ensure!(!driver.stop.is_stopped(), STOPPED);
+                let pass = driver.closed_loop(label.clone(), driver.options.seed, Duration::ZERO, length);
+                let recorder = pass.await?.recorder;
+                if recorder.errors as f64 <= ERRORS_MAX * recorder.requests as f64 {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Runs as many rounds as fit into the time limit, or until `stop`.
     async fn measure(&mut self, began: Instant) -> anyhow::Result<()> {
         let sides = self.sides.len();
@@ -198,24 +231,23 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Applies a variant and runs its closed loop. Returns `None` if `stop` came first.
+    /// Runs the closed loop of a variant. Returns `None` if `stop` came first.
     async fn run_block(
         &mut self,
         side: usize,
     ) -> anyhow::Result<Option<(Block, CapacityOutcome<ServerStats>)>> {
-        let [warmup, length] = [self.plan.warmup_ns, self.plan.block_ns].map(Duration::from_nanos);
-        let name = self.sides[side].name.clone();
+        let lead_in = LEAD_IN_MAX.min(Duration::from_nanos(self.plan.warmup_ns));
+        let length = Duration::from_nanos(self.plan.block_ns);
+        let name = &self.sides[side].name;
         let label = format!("{name}, round {}", self.rounds.len() + 1);
-        self.driver.phase(label.clone());
-        if !self.placements.apply(side).await? {
-            return Ok(None);
-        }
-        let processes = NodeProcesses::new(&self.driver.api.nodes().await.context("list the nodes")?)?;
-        let seed = rounds::round_seed(self.driver.options.seed, self.rounds.len());
-        self.driver.set_up().await?;
-        let from = Instant::now() + warmup;
-        let usage = processes.usage_between(from, from + length, self.driver.stop);
-        let (outcome, usage) = tokio::join!(self.driver.closed_loop(label, seed, warmup, length), usage);
+        let driver = &mut self.side_drivers[side];
+        driver.phase(label.clone());
+
+        let processes = NodeProcesses::new(&driver.api.nodes().await.context("list the nodes")?)?;
+        let seed = rounds::round_seed(driver.options.seed, self.rounds.len());
+        let from = Instant::now() + lead_in;
+        let usage = processes.usage_between(from, from + length, &self.lease.stop);
+        let (outcome, usage) = tokio::join!(driver.closed_loop(label, seed, lead_in, length), usage);
         let (outcome, Some(usage)) = (outcome?, usage) else {
             return Ok(None);
         };

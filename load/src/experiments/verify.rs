@@ -2,8 +2,8 @@
 //!
 //! Each placement gets three replays. Values that differ between them, such as ids and times, are not compared. The
 //! last replay of the first placement follows all others, so that changes of stored data are not taken for differences
-//! between placements. In the middle of each last replay, child processes restart, which shows what they had only in
-//! memory.
+//! between placements. The processes that a placement splits off are new in each replay. They also restart in the
+//! middle of the last one, which shows what they had only in memory.
 
 mod analysis;
 mod answer;
@@ -15,12 +15,16 @@ mod replay;
 pub mod report;
 mod tokens;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use cleave_load_generator::progress::Sink;
 use cleave_load_generator::stop::Stop;
+use cleave_protocol::HandlerName;
+use cleave_protocol::api::experiments::Overlay;
+use cleave_protocol::api::handlers::{Handler, HandlerState};
 use cleave_report::format::{list, plural, size};
 
 use self::analysis::{Observations, REPLAYS};
@@ -29,8 +33,8 @@ use self::report::VerifyReport;
 use crate::experiments::driver::Driver;
 use crate::experiments::run::Options;
 use crate::node::lease::Lease;
-use crate::node::placement::PlacementSwitch;
 use crate::node::side::Side;
+use crate::node::sides::Sides;
 use crate::statistics::statements::TracedStatements;
 
 /// Shortest and longest time between two requests.
@@ -73,10 +77,17 @@ async fn run_with(verify: &Verify, lease: &Lease) -> anyhow::Result<VerifyReport
     }
     let driver = Driver::new(options, stop, sink).await?;
     driver.work.set_up(*visits, stop, sink).await?;
+    let mut running = Sides::new(lease, &driver.api, sides)
+        .await?
+        .with_network_everywhere();
+    ensure!(running.start().await?, STOPPED);
+
     let mut run = Run {
-        placements: PlacementSwitch::new(lease, &driver.api, sides)
-            .await?
-            .with_network_everywhere(),
+        sides,
+        side_drivers: (0..sides.len())
+            .map(|side| driver.of_side(&running, side))
+            .collect(),
+        running,
         plan: replay::plan(&options.scenario, *visits, options.seed),
         interval: interval(&driver.sampling),
         has_traces: driver.sampling != "off",
@@ -88,7 +99,7 @@ async fn run_with(verify: &Verify, lease: &Lease) -> anyhow::Result<VerifyReport
     ensure!(lease.is_undisturbed().await, STOPPED);
 
     let mut notes = run.notes(*visits);
-    notes.append(&mut run.placements.notes);
+    notes.append(&mut run.running.notes);
     let names = sides.iter().map(|side| side.name.clone());
     let tables = run.statements.iter().map(TracedStatements::shared_tables);
     Ok(VerifyReport {
@@ -122,6 +133,18 @@ fn observe_nothing(side: &Side) -> Observations {
     }
 }
 
+/// Returns one handler of each process that a side splits off.
+fn one_of_each_process(side: &Side, handlers: &[Handler]) -> Vec<HandlerName> {
+    let serving = handlers
+        .iter()
+        .filter(|handler| handler.state == HandlerState::Serving);
+    let processes: BTreeMap<_, _> = serving
+        .map(|handler| (side.process_of(&handler.name), handler.name.clone()))
+        .filter(|(process, _)| !process.is_empty())
+        .collect();
+    processes.into_values().collect()
+}
+
 /// Returns the sides of all replays, in order.
 fn order(sides: usize) -> Vec<usize> {
     let others = (1..sides).flat_map(|side| [side; REPLAYS]);
@@ -131,7 +154,10 @@ fn order(sides: usize) -> Vec<usize> {
 /// State of a running verification.
 struct Run<'r> {
     driver: Driver<'r>,
-    placements: PlacementSwitch<'r>,
+    sides: &'r [Side],
+    running: Sides<'r>,
+    /// Send to one side each.
+    side_drivers: Vec<Driver<'r>>,
     plan: ReplayPlan,
     /// Time between two requests.
     interval: Duration,
@@ -160,42 +186,64 @@ impl Run<'_> {
     }
 
     async fn replay(&mut self, side: usize) -> anyhow::Result<Replay> {
-        self.apply(side).await?;
+        let handlers = self
+            .running
+            .api(side)
+            .handlers()
+            .await
+            .context("read the handlers")?;
+        let split_off = one_of_each_process(&self.sides[side], &handlers);
+        let observed = &mut self.observations[side];
+        observed.has_restarts = !split_off.is_empty();
+        observed.calls_without_error_type = contracts::calls_without_error_type(&handlers);
+
+        let earlier_replays = observed.replays.len();
+        if earlier_replays > 0 {
+            self.restart(side, &split_off).await?;
+        }
         let mut visitors = Visitors::new();
-        let mut replay = self.send(0..self.plan.middle, &mut visitors).await?;
-        if self.observations[side].replays.len() == REPLAYS - 1 {
-            self.apply(side).await?;
+        let mut replay = self.send(side, 0..self.plan.middle, &mut visitors).await?;
+        if earlier_replays == REPLAYS - 1 {
+            self.restart(side, &split_off).await?;
         }
         let rest = self.plan.middle..self.plan.requests.len();
-        replay.extend(self.send(rest, &mut visitors).await?);
-        if self.has_traces {
-            calls::read(&self.driver.api, &mut replay, &mut self.statements[side]).await;
-        }
+        replay.extend(self.send(side, rest, &mut visitors).await?);
         Ok(replay)
     }
 
-    /// Applies a placement. Its child processes are new, even if it was applied before.
-    async fn apply(&mut self, side: usize) -> anyhow::Result<()> {
-        let is_applied = self.placements.apply(side).await?;
-        ensure!(is_applied, STOPPED);
-        let handlers = self.driver.api.handlers().await.context("read the handlers")?;
-        let observed = &mut self.observations[side];
-        observed.has_restarts = self.placements.is_switch(side);
-        observed.calls_without_error_type = contracts::calls_without_error_type(&handlers);
+    /// Kills the processes of these handlers, and waits until new ones serve.
+    async fn restart(&self, side: usize, handlers: &[HandlerName]) -> anyhow::Result<()> {
+        if handlers.is_empty() {
+            return Ok(());
+        }
+
+        for killed in handlers.iter().cloned().map(Some).chain([None]) {
+            let overlay = Overlay {
+                killed,
+                ..self.running.overlay(side)
+            };
+            ensure!(self.running.set(side, &overlay).await?, STOPPED);
+        }
+        ensure!(self.running.wait_until_ready(side).await?, STOPPED);
         Ok(())
     }
 
-    async fn send(&self, requests: Range<usize>, visitors: &mut Visitors) -> anyhow::Result<Replay> {
+    /// Sends some requests, and reads their traces. A restart would lose the spans that are not stored yet.
+    async fn send(
+        &mut self,
+        side: usize,
+        requests: Range<usize>,
+        visitors: &mut Visitors,
+    ) -> anyhow::Result<Replay> {
+        let driver = &self.side_drivers[side];
         let requests = &self.plan.requests[requests];
-        let replay = replay::run(
-            &self.driver.work,
-            requests,
-            visitors,
-            self.interval,
-            self.driver.stop,
-        )
-        .await;
-        replay.context(STOPPED)
+        let replay = replay::run(&driver.work, requests, visitors, self.interval, driver.stop).await;
+        let mut replay = replay.context(STOPPED)?;
+
+        if self.has_traces {
+            calls::read(&driver.api, &mut replay, &mut self.statements[side]).await;
+        }
+        Ok(replay)
     }
 
     /// Returns the reasons why the result may be incomplete.
@@ -203,7 +251,7 @@ impl Run<'_> {
         let mut notes = self.answer_notes();
         if !self.observations.iter().any(|observed| observed.has_restarts) {
             notes.push(
-                "state in instances was not checked, because all handlers run on the home node".to_owned(),
+                "state in instances was not checked, because no placement splits off a handler".to_owned(),
             );
         } else if visits < VISITS_MIN {
             notes.push(format!(

@@ -128,32 +128,27 @@ impl Side {
 
     /// Gives replicas to the process of a handler. In a monolith, that is the process of `all` handlers.
     #[must_use]
-    pub fn with_replicas(self, handler: &HandlerName, replicas: u32, all: &[HandlerName]) -> Self {
-        let mut side = self.with_child_for(std::slice::from_ref(handler), all);
-        let process = side.process_of(handler);
-        side.placement
-            .replicas
-            .extend(process.into_iter().map(|handler| (handler, replicas)));
-        side.name = format!("{}-x{replicas}", side.name);
-        side
-    }
-
-    /// If one of `handlers` runs on the home node, moves all that do into one child process. Home has the listeners, so
-    /// it can neither be killed nor have replicas.
-    #[must_use]
-    pub fn with_child_for(mut self, handlers: &[HandlerName], all: &[HandlerName]) -> Self {
-        let is_at_home = |handler: &&HandlerName| self.process_of(handler).is_empty();
-        let at_home = Vec::from_iter(all.iter().filter(is_at_home).cloned());
-        if handlers.iter().any(|handler| at_home.contains(handler)) {
+    pub fn with_replicas(mut self, handler: &HandlerName, replicas: u32, all: &[HandlerName]) -> Self {
+        // Only a group can have replicas.
+        if self.process_of(handler).is_empty() {
+            let ungrouped = all.iter().filter(|other| self.process_of(other).is_empty());
+            let ungrouped = ungrouped.cloned().collect();
             if std::mem::replace(&mut self.placement.mode, Mode::Groups) != Mode::Groups {
                 self.placement.groups.clear();
             }
-            self.placement.groups.push(at_home);
+            self.placement.groups.push(ungrouped);
         }
+
+        let process = self.process_of(handler);
+        self.placement
+            .replicas
+            .extend(process.into_iter().map(|handler| (handler, replicas)));
+        self.name = format!("{}-x{replicas}", self.name);
         self
     }
 
-    /// Returns the handlers in the process of a handler, including itself, sorted. Empty if it runs on the home node.
+    /// Returns the handlers in the process of a handler, including itself, sorted. Empty if it is in the process that all
+    /// handlers without a group share.
     pub fn process_of(&self, handler: &HandlerName) -> Vec<HandlerName> {
         let mut groups = self.placement.groups.iter();
         let mut process = match self.placement.mode {

@@ -26,7 +26,7 @@ pub struct FaultReport {
     pub fault_seconds: f64,
     /// Time after which a request without a response counted as failed.
     pub patience_seconds: f64,
-    /// Effect of each fault, in the order in which they were injected.
+    /// Effect of each fault, by side, and then in the order of injection.
     #[serde(rename = "faults")]
     pub impacts: Vec<Impact>,
 }

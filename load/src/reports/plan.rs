@@ -137,7 +137,7 @@ pub struct ScalePlan {
     pub children_max: usize,
     /// Time limit. The first round always runs.
     pub budget_ns: u64,
-    /// Warm-up after each change of placement.
+    /// Shortest warm-up of each side.
     pub warmup_ns: u64,
     /// Measured time of a side in each round.
     pub block_ns: u64,

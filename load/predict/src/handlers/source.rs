@@ -8,8 +8,8 @@ use cleave_load::experiments::driver::Driver;
 use cleave_load::node::api::Api;
 use cleave_load::node::floor::{CALLEES, Floor};
 use cleave_load::node::lease::Lease;
-use cleave_load::node::placement::PlacementSwitch;
 use cleave_load::node::side::Side;
+use cleave_load::node::sides::Sides;
 use cleave_load::reports::report::{PlacementResult, Report};
 use cleave_load::statistics::bottleneck::Generator;
 use cleave_load::statistics::totals::PlacementTotals;
@@ -77,7 +77,7 @@ impl<'p> Source<'p> {
         let oldest = now.saturating_sub(age_max.as_millis() as u64).max(started);
         let start = current.map_or(oldest, |current| current.times.start.max(oldest));
         self.spoiled = traces::spoiled_runs(&self.api).await;
-        let stored = self.read(&(start..now), REQUESTS_MAX).await?;
+        let stored = self.read(&self.api, &(start..now), REQUESTS_MAX).await?;
         let edges = self
             .api
             .fetch(&endpoints::EDGES)
@@ -98,10 +98,19 @@ impl<'p> Source<'p> {
 
     /// Sends requests and reads their traces.
     pub(super) async fn send(&mut self, load: Load, label: &str) -> anyhow::Result<(Stored, Option<Usage>)> {
-        let options = &self.predict.options;
-        let mut driver = Driver::new(options, self.stop, self.sink).await?;
-        let plan = driver.plan(label, load.rate_per_s, load.warmup, load.duration);
+        let driver = Driver::new(&self.predict.options, self.stop, self.sink).await?;
         driver.set_up().await?;
+        self.send_with(driver, load, label).await
+    }
+
+    async fn send_with(
+        &mut self,
+        mut driver: Driver<'_>,
+        load: Load,
+        label: &str,
+    ) -> anyhow::Result<(Stored, Option<Usage>)> {
+        let options = driver.options;
+        let plan = driver.plan(label, load.rate_per_s, load.warmup, load.duration);
         let meter = UsageMeter::start(&self.api);
         let start = (self.predict.now_ms)() + load.warmup.as_millis() as u64;
         let outcome = driver.open_loop(&plan).await?;
@@ -127,7 +136,7 @@ impl<'p> Source<'p> {
         warnings.retain(|new| self.warnings.iter().all(|known| known.kind != new.kind));
         self.warnings.extend(warnings);
         tokio::time::sleep(STORE_TIME).await;
-        Ok((self.read(&(start..end), REQUESTS_MAX).await?, usage))
+        Ok((self.read(&driver.api, &(start..end), REQUESTS_MAX).await?, usage))
     }
 
     /// Sends the same requests in the predicted placement. Returns `None` if the user stopped the run.
@@ -139,12 +148,19 @@ impl<'p> Source<'p> {
             predict, stop, sink, ..
         } = *self;
         let side = Side::new("predicted placement", predict.target.placement.clone());
-        sink(&Event::Phase(format!("applying {}", side.placement)));
+        sink(&Event::Phase(format!("starting {}", side.placement)));
 
         let measuring = async |lease: &Lease| {
-            let placements = PlacementSwitch::new(lease, &self.api, std::slice::from_ref(&side)).await?;
-            let stored = if placements.with_network_everywhere().apply(0).await? {
-                Some(self.send(load, &side.name).await?.0)
+            let driver = Driver::new(&predict.options, stop, sink).await?;
+            driver.set_up().await?;
+            let sides = Sides::new(lease, &self.api, std::slice::from_ref(&side)).await?;
+            let mut sides = sides.with_network_everywhere();
+            let stored = if sides.start().await? {
+                Some(
+                    self.send_with(driver.of_side(&sides, 0), load, &side.name)
+                        .await?
+                        .0,
+                )
             } else {
                 None
             };
@@ -169,7 +185,11 @@ impl<'p> Source<'p> {
         let periods = periods.iter().skip(1).filter(|period| !period.is_emulated);
         let mut past = Vec::new();
         for period in periods.take(PERIODS_MAX) {
-            past.push(self.read(&period.times, PERIOD_REQUESTS_MAX).await?.requests);
+            past.push(
+                self.read(&self.api, &period.times, PERIOD_REQUESTS_MAX)
+                    .await?
+                    .requests,
+            );
         }
         let since_start = self
             .api
@@ -205,9 +225,9 @@ impl<'p> Source<'p> {
         Ok(costs)
     }
 
-    async fn read(&mut self, times: &Range<u64>, requests_max: usize) -> anyhow::Result<Stored> {
+    async fn read(&self, api: &Api, times: &Range<u64>, requests_max: usize) -> anyhow::Result<Stored> {
         (self.sink)(&Event::Phase("reading traces".to_owned()));
-        traces::read(&self.api, times, &self.spoiled, requests_max, self.stop).await
+        traces::read(api, times, &self.spoiled, requests_max, self.stop).await
     }
 }
 

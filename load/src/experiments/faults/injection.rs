@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use cleave_load_generator::journal::{Attempt, Journal};
+use cleave_load_generator::journal::Journal;
 use cleave_load_generator::{open_loop, stop};
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::experiments::Overlay;
 use cleave_protocol::api::faults::{CPU_MS_MAX, DELAY_MS_MAX, Fault, HandlerFault};
 
+use super::side_run::SideRun;
 use super::{Run, impact};
 use crate::node::policies::{FallbackCounter, side_name};
 use crate::node::server_stats::StatsReader;
@@ -30,22 +31,19 @@ pub(super) struct Injection {
 
 impl Run<'_> {
     /// Measures one fault. Returns `None` if the run was stopped, or the node was changed.
-    pub(super) async fn inject(
-        &self,
-        injection: &Injection,
-        label: &str,
-        without_fault: &[Attempt],
-    ) -> anyhow::Result<Option<Impact>> {
-        let fallbacks = FallbackCounter::start(self.driver.meter.api(), &injection.handlers).await;
+    pub(super) async fn inject(&self, injection: &Injection, label: &str) -> anyhow::Result<Option<Impact>> {
+        let side_run = &self.side_runs[injection.side];
+        let api = &side_run.driver.api;
+        let fallbacks = FallbackCounter::start(Some(api), &injection.handlers).await;
         let journal = Journal::default();
         // The block is stopped when the operations have recovered, long before this.
-        let block = self.block(label, &journal, Duration::ZERO, 10 * self.recovery_max());
+        let block = side_run.block(label, &journal, 10 * self.recovery_max(injection));
         let (handle, block_stop) = stop::channel();
         let observing = async {
             let observed = self
                 .driver
                 .stop
-                .or_stopped(self.observe(injection, &journal, without_fault))
+                .or_stopped(self.observe(injection, &journal))
                 .await;
             handle.stop();
             observed.unwrap_or(Ok(None))
@@ -59,8 +57,8 @@ impl Run<'_> {
         };
 
         // The next fault needs the killed process again.
-        self.lease.apply(&self.placements.overlay(injection.side)).await?;
-        let side = &self.sides[injection.side];
+        self.sides.wait_until_ready(injection.side).await?;
+        let side = &self.plan.sides[injection.side];
         let suffix = side_name("", side.policies);
         let impact = Impact {
             fault: injection.kind,
@@ -68,56 +66,55 @@ impl Run<'_> {
             placement: side.name.strip_suffix(&suffix).unwrap_or(&side.name).to_owned(),
             policies: side.policies,
             handlers: injection.handlers.clone(),
-            fallbacks: fallbacks.count(&self.driver.api).await,
+            fallbacks: fallbacks.count(api).await,
             ..impact
         };
         Ok(self.lease.is_undisturbed().await.then_some(impact))
     }
 
     /// Injects the fault into a running block, and evaluates its operations. Returns `None` if the lease has ended.
-    async fn observe(
-        &self,
-        injection: &Injection,
-        journal: &Journal,
-        without_fault: &[Attempt],
-    ) -> anyhow::Result<Option<Impact>> {
+    async fn observe(&self, injection: &Injection, journal: &Journal) -> anyhow::Result<Option<Impact>> {
+        let SideRun {
+            driver,
+            without_fault,
+            ..
+        } = &self.side_runs[injection.side];
         let mut attempts = Vec::new();
         while attempts.is_empty() {
             tokio::time::sleep(POLL).await;
             journal.read_into(&mut attempts);
         }
 
-        let healthy = self.placements.overlay(injection.side);
-        if self
-            .lease
-            .set_overlay(&self.with_fault(healthy.clone(), injection))
-            .await?
-            .is_none()
-        {
+        let healthy = self.sides.overlay(injection.side);
+        let faulty = self.with_fault(healthy.clone(), injection);
+        if !self.sides.set(injection.side, &faulty).await? {
             return Ok(None);
         }
         let start = Instant::now();
         tokio::time::sleep(self.plan.fault_time()).await;
         let fault = start..Instant::now();
-        self.lease.set_overlay(&healthy).await?;
+        self.sides.set(injection.side, &healthy).await?;
 
         loop {
             tokio::time::sleep(POLL).await;
             journal.read_into(&mut attempts);
-            let impact = impact::evaluate(&self.driver.work.scenario, without_fault, &attempts, &fault);
+            let impact = impact::evaluate(&driver.work.scenario, without_fault, &attempts, &fault);
 
             let is_observed = attempts
                 .last()
                 .is_some_and(|last| last.began >= fault.end + RECOVERY_MIN);
-            if (is_observed && impact.recovery.is_some()) || fault.end.elapsed() > self.recovery_max() {
+            if (is_observed && impact.recovery.is_some())
+                || fault.end.elapsed() > self.recovery_max(injection)
+            {
                 return Ok(Some(impact));
             }
         }
     }
 
     /// At a low rate, faults are long, and so is the time in which each operation can show that it works again.
-    fn recovery_max(&self) -> Duration {
-        RECOVERY_MAX.max(4 * self.plan.fault_time()) + self.driver.work.scenario.timeout
+    fn recovery_max(&self, injection: &Injection) -> Duration {
+        let patience = self.side_runs[injection.side].driver.work.scenario.timeout;
+        RECOVERY_MAX.max(4 * self.plan.fault_time()) + patience
     }
 
     fn with_fault(&self, mut overlay: Overlay, injection: &Injection) -> Overlay {

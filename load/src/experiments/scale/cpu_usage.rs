@@ -96,7 +96,7 @@ impl NodeProcesses {
 
 fn name(node: &Node) -> String {
     match node.handlers.as_slice() {
-        [handler] if node.name.as_str() != HOME => handler.as_str().to_owned(),
-        _ => node.name.as_str().to_owned(),
+        [handler] => handler.to_string(),
+        _ => node.name.without_side().to_string(),
     }
 }

@@ -25,10 +25,10 @@ const LOST_MIN: usize = 5;
 #[derive(Debug, Default)]
 pub(super) struct Observations {
     pub(super) placement: String,
-    /// Three replays. If the placement has child processes, they were new at the start of each, and were restarted in
+    /// Three replays. If the placement splits off processes, they were new at the start of each, and were restarted in
     /// the middle of the last one.
     pub(super) replays: Vec<Replay>,
-    /// True if it has child processes.
+    /// True if it splits off processes.
     pub(super) has_restarts: bool,
     /// Calls between processes whose functions have no error type.
     pub(super) calls_without_error_type: BTreeSet<String>,

@@ -23,13 +23,13 @@ use super::replay::{self, PlannedRequest, Visitors};
 use super::{INTERVAL_MIN, STOPPED};
 use crate::experiments::driver::Driver;
 use crate::experiments::run::Options;
-use crate::node::placement::PlacementSwitch;
 use crate::node::side::Side;
+use crate::node::sides::Sides;
 use crate::reports::changed_answers::ChangedAnswers;
 
 /// Number of visitors who send at the same time.
 const CONCURRENCY: u64 = 8;
-/// Replays of each side, each with new processes. The reference gets as many before and after the others.
+/// Replays of each side. The reference gets as many before and after the others.
 const REPLAYS: usize = 2;
 /// Time that the visits of a replay may need together, and the bounds of their number.
 const REPLAY_TIME: Duration = Duration::from_millis(500);
@@ -80,16 +80,19 @@ pub async fn run(
     };
     let check = Check::new(Driver::new(options, stop, sink).await?).await?;
 
-    let mut expected = check.replay_whole(first, composed).await?;
-    let mut found = Vec::new();
-    for side in others {
-        found.push(check.replay(side).await?);
-    }
-    // What changes with the time or with stored data then differs in the reference too.
-    expected.extend(check.replay_whole(first, composed).await?);
-
-    // These requests have used up the traces of this second, and the comparison begins with some that need theirs.
-    ensure!(check.driver.pause(Duration::from_secs(1)).await, STOPPED);
+    // The reference comes before and after the others. What changes with the time or with stored data then differs in
+    // it too.
+    let (expected, found) = if composed.is_empty() {
+        let order: Vec<usize> = (0..sides.len()).chain([0]).collect();
+        let mut answers = check.replay(sides, &order).await?;
+        (answers.remove(0), answers)
+    } else {
+        let mut expected = check.replay_whole(first, composed).await?;
+        let order: Vec<usize> = (0..sides.len()).collect();
+        let found = check.replay(sides, &order).await?;
+        expected.extend(check.replay_whole(first, composed).await?);
+        (expected, found)
+    };
 
     let mut checked = Checked {
         compared: 0,
@@ -133,9 +136,9 @@ impl<'d> Check<'d> {
         };
 
         // The first visit can wait for cold starts.
-        check.send().await?;
+        check.send(&check.driver).await?;
         let began = Instant::now();
-        check.send().await?;
+        check.send(&check.driver).await?;
         let visits = REPLAY_TIME.div_duration_f64(began.elapsed()) as usize;
         let visits = visits.clamp(VISITS_MIN, VISITS_MAX);
 
@@ -147,7 +150,7 @@ impl<'d> Check<'d> {
 
     async fn replay_whole(&self, side: &Side, composed: &[ComposedFile]) -> anyhow::Result<Vec<Answers>> {
         self.deploy(composed, false).await?;
-        let answers = self.replay(side).await?;
+        let answers = self.replay(std::slice::from_ref(side), &[0]).await?.remove(0);
         self.deploy(composed, true).await?;
         Ok(answers)
     }
@@ -167,7 +170,8 @@ impl<'d> Check<'d> {
         Ok(())
     }
 
-    async fn replay(&self, side: &Side) -> anyhow::Result<Vec<Answers>> {
+    /// Starts the sides, and replays on those with the indexes of `order`. Returns the replays of each side.
+    async fn replay(&self, sides: &[Side], order: &[usize]) -> anyhow::Result<Vec<Vec<Answers>>> {
         let Driver {
             options,
             api,
@@ -175,36 +179,41 @@ impl<'d> Check<'d> {
             sink,
             ..
         } = &self.driver;
-        self.driver
-            .phase(format!("checking the answers in `{}`", side.name));
         // New processes would shed some of so many calls at once.
-        let sides = [Side {
+        let without_policies = |side: &Side| Side {
             policies: Some(false),
             ..side.clone()
-        }];
+        };
+        let sides: Vec<Side> = sides.iter().map(without_policies).collect();
 
-        let title = format!("check of the answers in {}", side.name);
+        let title = "check of the answers".to_owned();
         let replays = options.compare(title, stop, sink, async |lease| {
-            let mut placements = PlacementSwitch::new(lease, api, &sides).await?;
-            let mut replays = Vec::new();
-            for _ in 0..REPLAYS {
-                ensure!(placements.apply(0).await?, STOPPED);
-                replays.push(self.send().await?);
+            let mut running = Sides::new(lease, api, &sides).await?;
+            ensure!(running.start().await?, STOPPED);
+
+            let mut replays = vec![Vec::new(); sides.len()];
+            for &side in order {
+                let driver = self.driver.of_side(&running, side);
+                driver.phase(format!("checking the answers in `{}`", sides[side].name));
+                for _ in 0..REPLAYS {
+                    replays[side].push(self.send(&driver).await?);
+                }
             }
+            ensure!(lease.is_undisturbed().await, STOPPED);
             Ok(replays)
         });
         replays.await
     }
 
     /// Sends all requests. Those of one visitor stay in their order.
-    async fn send(&self) -> anyhow::Result<Answers> {
+    async fn send(&self, driver: &Driver<'_>) -> anyhow::Result<Answers> {
         let mut lanes = JoinSet::new();
         for lane in 0..CONCURRENCY {
             let own = self.requests.iter().copied().enumerate();
             let own = own.filter(|(_, request)| request.visitor % CONCURRENCY == lane);
             let (indexes, requests): (Vec<_>, Vec<_>) = own.unzip();
-            let work = Arc::clone(&self.driver.work);
-            let stop = self.driver.stop.clone();
+            let work = Arc::clone(&driver.work);
+            let stop = driver.stop.clone();
             lanes.spawn(async move {
                 let replay = replay::run(&work, &requests, &mut Visitors::new(), INTERVAL_MIN, &stop).await?;
                 Some(indexes.into_iter().zip(replay))
