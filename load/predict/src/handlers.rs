@@ -136,7 +136,7 @@ pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<
     report.shared_tables = stored.statements.shared_tables();
     report.interrupted = stop.is_stopped();
     if let Some(measured) = measured {
-        report.add_measured(&measured.requests);
+        report.add_measured(&measured.requests, &predict.target);
     }
     Ok(report)
 }

@@ -64,8 +64,7 @@ is sent.
 By default, the traces come from the node's handlers. If a name is not a handler, Cleave looks for an external service
 or module of that name in the node's stored traces. --traces reads such traces from files, and needs no node.
 
---run sends the same requests to the current and to the predicted placement, reports the error of the prediction, and
-restores the placement.
+--run sends the same requests to the current and to the predicted placement, and reports the error of the prediction.
 
 EXAMPLES:
   cleave predict                                   which handler is worth a process of its own
@@ -148,7 +147,7 @@ pub struct PredictArgs {
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
 
-    /// Apply the placement, measure the error, and restore the current placement
+    /// Run the placement beside the current one, and measure the error
     #[arg(long)]
     run: bool,
 

@@ -1,6 +1,7 @@
 //! Experiments on a real node: their lease, what ends them, and their figures against a known truth.
 
 mod figures;
+mod real_client;
 mod routes;
 
 use std::process::Stdio;

@@ -3,28 +3,36 @@
 use std::process::Stdio;
 
 use cleave_common::test_seed::seeded_command;
+use cleave_protocol::api::endpoints;
 use cleave_protocol::api::placement::Mode;
 
 use crate::demo::DemoProcess;
-use crate::support::{Home, Slot, finish, wait_for};
+use crate::support::{Home, Slot, finish, is_alive, wait_for};
 
 #[test]
-fn ctrl_c_restores_the_placement() {
+fn replicas_run_beside_the_placement_and_end_with_ctrl_c() {
     let home = Home::shop().start();
     let before = home.placement().desired;
     let mut load = seeded_command(env!("CARGO_BIN_EXE_cleave"));
-    // With this seed, the placement with replicas comes first.
-    load.args(["load", "--scale", "catalog=2", "--seed", "1"])
+    load.args(["load", "--scale", "catalog=2"])
         .args(["--target", &format!("http://{}", home.ingress.address())])
         .args(["--server", &home.url()])
         .env_remove("RUST_LOG")
         .stdin(Stdio::null());
     let load = DemoProcess::start(load);
-    wait_for("replicas of a handler", || {
-        let placement = home.placement().actual;
-        let is_scaled = placement.replicas.values().any(|replicas| *replicas == 2);
-        is_scaled.then_some(()).ok_or_else(|| placement.to_string())
+    let nodes = wait_for("replicas of a handler", || {
+        let experiment = home.api.fetch(&endpoints::STATUS).experiment;
+        let sides = endpoints::SIDES.at(&experiment.ok_or_else(|| load.output())?.id);
+        let sides = home.api.fetch(&sides).items;
+        let is_scaled = sides.iter().any(|side| {
+            let replicas = &side.placement.actual.replicas;
+            side.placement.settled && replicas.values().any(|replicas| *replicas == 2)
+        });
+        let nodes: Vec<_> = sides.into_iter().flat_map(|side| side.nodes).collect();
+        is_scaled.then_some(nodes).ok_or_else(|| load.output())
     });
+    assert_eq!(home.placement().actual, before);
+
     let (status, output) = load.stop_with_signal(libc::SIGINT);
     assert!(
         output.contains("stopped before every placement was measured"),
@@ -32,6 +40,7 @@ fn ctrl_c_restores_the_placement() {
     );
     let after = home.placement();
     assert_eq!((after.actual.mode, after.desired), (Mode::Together, before));
+    assert!(!nodes.iter().any(|node| node.pid != 0 && is_alive(node.pid)));
 }
 
 /// The run is repeated with another shop, because the first one has ended.

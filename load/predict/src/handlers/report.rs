@@ -16,6 +16,7 @@ use serde::Serialize;
 use super::Predict;
 use super::costs::{Basis, Costs};
 use super::estimate::{self, Estimate};
+use super::places::Places;
 use super::request::Request;
 use crate::engine::outcome::{self, ALL_REQUESTS, Durations};
 use crate::{SCHEMA, document, headline, systems};
@@ -266,24 +267,28 @@ impl Report {
         document
     }
 
-    /// Adds the latencies of requests in the predicted placement.
-    pub(super) fn add_measured(&mut self, requests: &[Request]) {
+    /// Adds the latencies of requests in the predicted placement, `target`.
+    ///
+    /// They ran on a side, where the handlers of the home node have a process of their own. The placement itself has no
+    /// round trips from there to the ingress and the state, so these do not count.
+    pub(super) fn add_measured(&mut self, requests: &[Request], target: &Places) {
+        let replay = |request: &Request| request.without_round_trips(|call| !target.route(call).is_remote());
         let names = estimate::operations(requests);
         let mut total = Vec::new();
         let mut operations: BTreeMap<String, Vec<u64>> = BTreeMap::new();
         let mut edges: BTreeMap<(String, HandlerName), Vec<u64>> = BTreeMap::new();
         for request in requests {
-            let duration = request.duration_ns();
+            let duration = replay(request).request_ns;
             total.push(duration);
             operations
                 .entry(names[request.name.as_str()].clone())
                 .or_default()
                 .push(duration);
-            for call in request.calls_with_messages() {
-                let durations = edges
-                    .entry((call.edge.to_string(), call.callee.clone()))
-                    .or_default();
-                durations.push(call.duration_ns);
+            for part in [request].into_iter().chain(&request.messages) {
+                for (call, duration_ns) in part.calls().zip(replay(part).calls_ns) {
+                    let edge = (call.edge.to_string(), call.callee.clone());
+                    edges.entry(edge).or_default().push(duration_ns);
+                }
             }
         }
         self.total.add_measured(Some(total));

@@ -19,7 +19,7 @@ use super::{read_report, start_load, wait_for_progress};
 use crate::support::{Home, Req, SHOP, cleave_in, wait_for};
 
 /// Three of ten requests need `cart`: one call from `frontend`, and then its state. The others need only `frontend`.
-const SCENARIO: &str = r#"
+pub(super) const SCENARIO: &str = r#"
     [[operations]]
     name = "set currency"
     weight = 7

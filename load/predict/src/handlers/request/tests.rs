@@ -126,6 +126,17 @@ fn calls_in_sequence_add_up_and_overlapping_calls_do_not() {
 }
 
 #[test]
+fn round_trips_of_selected_calls_are_taken_out() {
+    let calls = [("cart", 100, 200), ("ad", 350, 100)];
+    let is_cart = |call: &Call| call.callee.as_str() == "cart";
+
+    let replay = request(1_000, Transport::Quic, &calls).without_round_trips(is_cart);
+    assert_eq!((replay.request_ns, replay.calls_ns), (960, vec![160, 100]));
+    let direct = request(1_000, Transport::Direct, &calls).without_round_trips(is_cart);
+    assert_eq!(direct.request_ns, 1_000);
+}
+
+#[test]
 fn unusable_traces_have_a_reason() {
     let good = || trace(1_000, Transport::Direct, &[("cart", 100, 200)]);
     let mut failed = good();
