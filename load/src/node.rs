@@ -5,7 +5,6 @@ pub(crate) mod edges;
 pub mod floor;
 pub mod lease;
 pub(crate) mod machine;
-pub mod placement;
 pub(crate) mod policies;
 pub mod process;
 pub(crate) mod query_counter;

@@ -160,14 +160,31 @@ pub async fn run<M: Meter>(
     stop: &Stop,
     sink: &Sink,
 ) -> anyhow::Result<OpenLoopOutcome<M::Reading>> {
+    run_as_side(plan, 0, 1, meter, stop, sink).await
+}
+
+/// Runs the plan for one of several sides that get requests at the same time. Each has its own part of the users.
+pub async fn run_as_side<M: Meter>(
+    plan: &OpenLoopPlan,
+    side: usize,
+    sides: usize,
+    meter: &mut M,
+    stop: &Stop,
+    sink: &Sink,
+) -> anyhow::Result<OpenLoopOutcome<M::Reading>> {
+    let lane = Lane {
+        side,
+        sides,
+        takes_turns: false,
+    };
     plan.work
-        .set_up_threads(plan.users, plan.threads, stop, sink)
+        .set_up_threads(plan.users, plan.threads * sides, stop, sink)
         .await?;
     let progress = Window::default();
     let start_line = Arc::new(StartLine::new(plan.threads + 1, START_DELAY));
     let mut workers = JoinSet::new();
     for index in 0..plan.threads {
-        workers.spawn(spawn_thread(plan, Lane::ONLY, index, &start_line, stop, &progress)?.join());
+        workers.spawn(spawn_thread(plan, lane, index, &start_line, stop, &progress)?.join());
     }
     let start = wait_for_start(&start_line, &mut workers).await?;
     let measured = start + plan.warmup;
@@ -310,7 +327,7 @@ pub fn due(plan: &OpenLoopPlan, length: Duration) -> Due {
         })
 }
 
-/// Returns the numbers of the first users of one thread, and of those that it may add. Sides that take turns divide the
+/// Returns the numbers of the first users of one thread, and of those that it may add. Sides divide the
 /// users, so that none finds what another side has left in an account.
 fn user_numbers(plan: &OpenLoopPlan, lane: Lane, index: usize) -> (StepBy<Range<u64>>, StepBy<Range<u64>>) {
     let threads = plan.threads * lane.sides;

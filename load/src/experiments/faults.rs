@@ -78,7 +78,11 @@ async fn measure(
     plan.check()?;
     Api::new(&options.server).serving_handlers(&plan.handlers).await?;
     let driver = Driver::new(options, &lease.stop, &lease.sink).await?;
-    driver.set_up().await?;
+    let threads = driver.threads * plan.sides.len();
+    driver
+        .work
+        .set_up_threads(options.users, threads, &lease.stop, &lease.sink)
+        .await?;
     let mut sides = Sides::new(lease, &driver.api, &plan.sides).await?;
     ensure!(sides.start().await?, STOPPED);
 

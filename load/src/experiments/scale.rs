@@ -245,12 +245,20 @@ impl Run<'_> {
 
         let processes = NodeProcesses::new(&driver.api.nodes().await.context("list the nodes")?)?;
         let seed = rounds::round_seed(driver.options.seed, self.rounds.len());
+        let others_before = self.driver.api.request_count().await?;
         let from = Instant::now() + lead_in;
         let usage = processes.usage_between(from, from + length, &self.lease.stop);
         let (outcome, usage) = tokio::join!(driver.closed_loop(label, seed, lead_in, length), usage);
-        let (outcome, Some(usage)) = (outcome?, usage) else {
+        let (mut outcome, Some(usage)) = (outcome?, usage) else {
             return Ok(None);
         };
+
+        // The CPU time of home counts here, and it includes the work for real requests.
+        let others = self.driver.api.request_count().await?.zip(others_before);
+        if let Some((traffic, (now, before))) = outcome.after.traffic.as_mut().zip(others) {
+            traffic.other += now.saturating_sub(before);
+        }
+
         let recorder = &outcome.recorder;
         let answered = recorder.requests - recorder.errors;
         if answered == 0 {

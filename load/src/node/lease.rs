@@ -23,7 +23,7 @@ use crate::node::api::Api;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for the start of a side.
 const START_MAX: Duration = Duration::from_secs(60);
-pub(super) const POLL: Duration = Duration::from_millis(20);
+const POLL: Duration = Duration::from_millis(20);
 
 /// A running experiment.
 pub struct Lease {
@@ -149,11 +149,6 @@ impl Lease {
             Err(error) if self.is_undisturbed().await => Err(error.into()),
             Err(_) => Ok(None),
         }
-    }
-
-    /// Starts or changes a side, and waits until it serves. Returns false if the stop came first.
-    pub async fn apply(&self, overlay: &Overlay) -> anyhow::Result<bool> {
-        Ok(self.set_overlay(overlay).await?.is_some() && self.wait_for_side(&overlay.side).await?.is_some())
     }
 
     /// Waits until every handler of a side serves. Returns `None` if the stop came first.

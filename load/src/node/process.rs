@@ -31,11 +31,6 @@ pub fn memory(home: u32) -> Option<Memory> {
     })
 }
 
-/// Returns true if one of these processes is still a child node of home.
-pub(super) fn has_child_among(home: u32, pids: &[u32]) -> bool {
-    child_nodes(home).any(|pid| pids.contains(&pid))
-}
-
 /// Returns the process IDs of home's child nodes. The API does not list those that are just starting or ending.
 fn child_nodes(home: u32) -> impl Iterator<Item = u32> {
     system()

@@ -164,6 +164,18 @@ impl Side {
     }
 }
 
+/// Returns the placement to request. Replicas and edges that `wanted` does not set are those of the original placement.
+pub fn requested_placement(wanted: &Placement, found: &Placement) -> Placement {
+    let mut placement = wanted.clone();
+    if placement.replicas.is_empty() {
+        placement.replicas = found.replicas.clone();
+    }
+    if placement.edges.is_empty() {
+        placement.edges = found.edges.clone();
+    }
+    placement
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,8 +8,7 @@ use parking_lot::Mutex;
 
 use crate::node::api::Api;
 use crate::node::lease::Lease;
-use crate::node::placement::requested_placement;
-use crate::node::side::Side;
+use crate::node::side::{Side, requested_placement};
 
 /// Stands for the token of a side that has not started. The node refuses it, so no request reaches the operator's handlers.
 const NO_TOKEN: HeaderValue = HeaderValue::from_static("none");

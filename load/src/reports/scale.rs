@@ -74,7 +74,7 @@ pub struct VariantResult {
     pub generator_cores: f64,
     /// Successful requests per second of the server's CPU time.
     pub throughput_per_core: f64,
-    /// Memory of all processes, on average over the rounds. Shared pages are counted once.
+    /// Memory of the children, on average over the rounds. Shared pages are counted once.
     pub memory_bytes: Option<u64>,
     /// Calculated throughput if each process had a core of its own.
     pub dedicated: Option<DedicatedCores>,

@@ -13,7 +13,7 @@ use clap::Args;
 use cleave_common::clock::Clock;
 use cleave_load::experiments::job::Prediction;
 use cleave_load::experiments::run::Options;
-use cleave_load::node::placement::requested_placement;
+use cleave_load::node::side::requested_placement;
 use cleave_load_generator::progress::Event;
 use cleave_load_generator::progress::Sink;
 use cleave_load_generator::stop;

@@ -21,17 +21,16 @@ use crate::worker_thread::StartLine;
 /// Salt that makes the order of an operation's turns independent of its values.
 const ORDER: u64 = 0x4F52_4445;
 
-/// One of the sides that share a schedule.
+/// One of the sides that get requests at the same time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Lane {
     pub(super) side: usize,
     pub(super) sides: usize,
+    /// False if the sides only divide the users, and each keeps the times of its schedule.
+    pub(super) takes_turns: bool,
 }
 
 impl Lane {
-    /// A side that has its schedule alone.
-    pub(super) const ONLY: Self = Self { side: 0, sides: 1 };
-
     /// Moves each arrival to the turn of this side. A turn beyond `length` comes at the beginning instead, where it fills
     /// the gap that the shift leaves.
     pub(super) fn shift(
@@ -40,7 +39,7 @@ impl Lane {
         operations_per_s: f64,
         length: Duration,
     ) -> Box<dyn Iterator<Item = Arrival>> {
-        if self == Self::ONLY {
+        if !self.takes_turns {
             return Box::new(schedule);
         }
 
@@ -66,7 +65,7 @@ impl Lane {
     /// Returns how long after the recorded time a response still counts for the throughput. Turns have no warm-up, so
     /// their last responses stand for those that a running system would give at the beginning.
     pub(super) fn overrun(self, duration: Duration) -> Duration {
-        if self == Self::ONLY { Duration::ZERO } else { duration / 2 }
+        if self.takes_turns { duration / 2 } else { Duration::ZERO }
     }
 }
 
@@ -133,7 +132,12 @@ async fn send(
     let mut workers = JoinSet::new();
     for (side, (plan, window)) in plans.iter().zip(windows).enumerate() {
         for index in 0..plan.threads {
-            let thread = spawn_thread(plan, Lane { side, sides }, index, &start_line, stop, window)?;
+            let lane = Lane {
+                side,
+                sides,
+                takes_turns: true,
+            };
+            let thread = spawn_thread(plan, lane, index, &start_line, stop, window)?;
             workers.spawn(async move { anyhow::Ok((side, thread.join().await?)) });
         }
     }
@@ -166,7 +170,12 @@ mod tests {
     }
 
     fn turns(side: usize, sides: usize) -> Vec<Arrival> {
-        Lane { side, sides }.shift(schedule(), PER_S, LENGTH).collect()
+        let lane = Lane {
+            side,
+            sides,
+            takes_turns: true,
+        };
+        lane.shift(schedule(), PER_S, LENGTH).collect()
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use cleave_load_generator::journal::Journal;
-use cleave_load_generator::{open_loop, stop};
+use cleave_load_generator::stop;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::experiments::Overlay;
 use cleave_protocol::api::faults::{CPU_MS_MAX, DELAY_MS_MAX, Fault, HandlerFault};
@@ -36,8 +36,6 @@ impl Run<'_> {
         let api = &side_run.driver.api;
         let fallbacks = FallbackCounter::start(Some(api), &injection.handlers).await;
         let journal = Journal::default();
-        // The block is stopped when the operations have recovered, long before this.
-        let block = side_run.block(label, &journal, 10 * self.recovery_max(injection));
         let (handle, block_stop) = stop::channel();
         let observing = async {
             let observed = self
@@ -49,9 +47,10 @@ impl Run<'_> {
             observed.unwrap_or(Ok(None))
         };
 
+        // The block is stopped when the operations have recovered, long before this.
+        let length = 10 * self.recovery_max(injection);
         // The usage of a killed process is lost, so none is read.
-        let mut meter = StatsReader::client_only();
-        let sending = open_loop::run(&block, &mut meter, &block_stop, self.driver.sink);
+        let sending = side_run.send(label, &journal, length, StatsReader::client_only(), &block_stop);
         let (_, Some(impact)) = tokio::try_join!(sending, observing)? else {
             return Ok(None);
         };

@@ -7,18 +7,21 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::journal::{Attempt, Journal};
-use cleave_load_generator::open_loop::OpenLoopPlan;
+use cleave_load_generator::open_loop::{self, OpenLoopPlan};
+use cleave_load_generator::stop::Stop;
 use cleave_load_model::schedule::Arrivals;
 use cleave_protocol::HandlerName;
 
 use super::planning;
-use crate::experiments::driver::Driver;
+use crate::experiments::driver::{Driver, Outcome};
 use crate::experiments::warm_up;
+use crate::node::server_stats::StatsReader;
 use crate::reports::plan::FaultPlan;
 use crate::statistics::totals::PlacementTotals;
 
 pub(super) struct SideRun<'p> {
     plan: &'p FaultPlan,
+    index: usize,
     name: &'p str,
     pub(super) driver: Driver<'p>,
     /// The totals, the operations and the calls of each handler in the block without a fault.
@@ -33,6 +36,7 @@ impl<'p> SideRun<'p> {
         let name = &plan.sides[index].name;
         Self {
             plan,
+            index,
             name,
             totals: PlacementTotals::new(name, driver.work.scenario.operations.len()),
             driver,
@@ -49,30 +53,42 @@ impl<'p> SideRun<'p> {
         scenario.timeout = scenario.timeout.min(Duration::from_nanos(self.plan.patience_ns));
     }
 
-    /// Returns an open loop with evenly spaced operations that take turns. So any part of it has the same mix.
-    pub(super) fn block(&self, label: &str, journal: &Journal, duration: Duration) -> OpenLoopPlan {
-        OpenLoopPlan {
+    /// Sends evenly spaced operations that take turns. So any part of the block has the same mix.
+    pub(super) async fn send(
+        &self,
+        label: &str,
+        journal: &Journal,
+        duration: Duration,
+        mut meter: StatsReader,
+        stop: &Stop,
+    ) -> anyhow::Result<Outcome> {
+        let block = OpenLoopPlan {
             arrivals: Arrivals::Constant,
             turns: Some(planning::turns(&self.driver.work.scenario).into()),
             journal: Some(journal.clone()),
             ..self
                 .driver
                 .plan(label, self.plan.rate_per_s, Duration::ZERO, duration)
-        }
+        };
+        let sides = self.plan.sides.len();
+        open_loop::run_as_side(&block, self.index, sides, &mut meter, stop, self.driver.sink).await
     }
 
     /// Runs the block without a fault. It replaces an earlier one.
     pub(super) async fn run_without_fault(&mut self, length: Duration) -> anyhow::Result<()> {
         let journal = Journal::default();
-        let block = self.block(&format!("{}, without a fault", self.name), &journal, length);
+        let label = format!("{}, without a fault", self.name);
+        let meter = StatsReader::new(self.driver.api.clone());
         let before = self.count_calls().await?;
-        let outcome = self.driver.open_loop(&block).await?;
+        let outcome = self
+            .send(&label, &journal, length, meter, self.driver.stop)
+            .await?;
 
         self.calls = self.count_calls().await?;
         for (name, calls) in &mut self.calls {
             *calls = calls.saturating_sub(before.get(name).copied().unwrap_or_default());
         }
-        self.totals = PlacementTotals::new(self.name, block.work.scenario.operations.len());
+        self.totals = PlacementTotals::new(self.name, self.driver.work.scenario.operations.len());
         self.totals.add_block(&outcome, 0);
         self.without_fault.clear();
         journal.read_into(&mut self.without_fault);

@@ -51,7 +51,7 @@ async fn run(options: &Options, plan: &PeakPlan, stop: &Stop, sink: &Sink) -> an
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn policies_are_restored_also_after_an_interruption() {
+async fn policies_are_compared_on_sides_that_end_also_after_an_interruption() {
     for is_stopped in [false, true] {
         let fake = TestServer::start(Behaviour::default()).await;
         let plan = PeakPlan {
@@ -80,8 +80,9 @@ async fn policies_are_restored_also_after_an_interruption() {
         ];
         assert_eq!(sides, all[..2 - usize::from(is_stopped)]);
         assert_eq!(stored.plan, report.plan);
-        let expected: &[bool] = if is_stopped { &[true, false, true] } else { &[true, false, true, true] };
-        assert_eq!(*fake.state.policies.lock(), expected);
+        let started: Vec<_> = fake.overlays().iter().map(|overlay| overlay.policies).collect();
+        assert_eq!(started, [Some(false), Some(true)]);
+        assert!(!fake.has_sides());
     }
 }
 

@@ -53,7 +53,7 @@ async fn scale(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_placement_is_measured_and_the_original_restored() {
+async fn every_placement_starts_once_and_is_measured() {
     let fake = shop().await;
     let (_handle, stop) = stop::channel();
     let sink: Sink = Arc::new(|_| {});
@@ -97,18 +97,17 @@ async fn every_placement_is_measured_and_the_original_restored() {
         assert!(variant.requests > 0 && variant.errors == 0, "{variant:?}");
     }
     assert_eq!((report.rounds, report.interrupted), (1, false));
-    assert_eq!(fake.puts().last(), Some(&Mode::Together));
+    assert_eq!((fake.puts().len(), fake.has_sides()), (VARIANTS.len(), false));
     assert!(report.notes[0].contains("allow more time"), "{:?}", report.notes);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn stop_restores_the_placement() {
+async fn stop_ends_the_sides() {
     let fake = shop().await;
     let (handle, stop) = stop::channel();
     let handle = Mutex::new(Some(handle));
-    // Stops while the child processes of the third placement serve requests.
     let sink: Sink = Arc::new(move |event| {
-        if matches!(event, Event::Phase(text) if text.starts_with("3 × catalog")) {
+        if matches!(event, Event::Phase(text) if text.starts_with("3 × catalog, round")) {
             handle.lock().take().unwrap().stop();
         }
     });
@@ -116,7 +115,7 @@ async fn stop_restores_the_placement() {
     assert!(error.to_string().contains("stopped before"), "{error:#}");
     let puts = fake.puts();
     assert!(puts.contains(&Mode::Apart), "{puts:?}");
-    assert_eq!(puts.last(), Some(&Mode::Together));
+    assert!(!fake.has_sides());
 }
 
 #[tokio::test]

@@ -43,7 +43,12 @@ async fn run_verify(verify: &Verify, stop: &Stop) -> anyhow::Result<VerifyReport
 
 #[tokio::test]
 async fn equal_placements_have_no_findings() {
-    let fake = TestServer::start(Behaviour::default()).await;
+    // With cold starts, the fake lists a handler.
+    let fake = TestServer::start(Behaviour {
+        cold_requests: 1,
+        ..Behaviour::default()
+    })
+    .await;
     let (_handle, stop) = stop::channel();
     let report = run_verify(&verify(&fake, cleave_load_generator::test_server::SHOP, 2), &stop)
         .await
@@ -57,10 +62,12 @@ async fn equal_placements_have_no_findings() {
         notes.contains("at least 15 visits") && notes.contains("traces are incomplete"),
         "{notes}"
     );
-    // The processes of the second placement start for each replay, and in the middle of the last one.
-    let mut puts = [Mode::Together, Mode::Apart].repeat(4);
-    puts.push(Mode::Together);
-    assert_eq!(fake.puts(), puts);
+    assert_eq!(fake.puts(), [Mode::Together, Mode::Apart]);
+    // The split-off process restarts for its second and its third replay, and in the middle of the latter.
+    let overlays = fake.overlays();
+    let kills = overlays.iter().filter(|overlay| overlay.killed.is_some());
+    let sides: Vec<&str> = kills.map(|overlay| overlay.side.as_str()).collect();
+    assert_eq!(sides, ["apart"; 3]);
 }
 
 #[tokio::test]
@@ -84,7 +91,7 @@ async fn late_answer_is_an_error() {
 }
 
 #[tokio::test]
-async fn stopped_verification_restores_the_placement() {
+async fn stopped_verification_ends_its_sides() {
     let fake = TestServer::start(Behaviour::default()).await;
     let (handle, stop) = stop::channel();
     let sink: Sink = Arc::new(move |event| {
@@ -95,7 +102,7 @@ async fn stopped_verification_restores_the_placement() {
     let verify = verify(&fake, cleave_load_generator::test_server::SHOP, 2);
     let error = run(&verify, &stop, &sink).await.unwrap_err();
     assert!(error.to_string().contains("no result"), "{error:#}");
-    assert_eq!(fake.puts().last(), Some(&Mode::Together));
+    assert!(!fake.has_sides());
 }
 
 #[test]

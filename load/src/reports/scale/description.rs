@@ -135,7 +135,7 @@ fn measured(report: &ScaleReport) -> Section {
             "How the handlers are divided among processes and replicas.",
         ),
         ("#processes", "The number of processes of the server."),
-        ("#memory", "The memory of these processes together."),
+        ("#memory", "The memory of these processes, without the home node."),
         ("#requests/s", "The measured throughput."),
         ("#cores used", "The CPU seconds that the server used per second."),
         (

@@ -1,8 +1,8 @@
 //! Finds the sides of an experiment, from its choice and the placement of the node.
 
 use cleave_load::node::api::Api;
-use cleave_load::node::placement::requested_placement;
 use cleave_load::node::side::Side;
+use cleave_load::node::side::requested_placement;
 use cleave_load::reports::experiment::{SideChoice, check_sides};
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::load_tests::ComparedPlacement;

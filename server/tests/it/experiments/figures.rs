@@ -1,22 +1,10 @@
 //! The figures of experiments, with requests whose calls are known.
 
-use std::sync::Arc;
-
-use cleave_client::Client;
-use cleave_load::node::api::Api;
-use cleave_load::node::lease::Lease;
-use cleave_load::node::placement::PlacementSwitch;
-use cleave_load::node::process;
-use cleave_load::node::side::Side;
-use cleave_load_generator::progress::Sink;
-use cleave_load_generator::stop;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::experiments::{ExperimentKind, NewExperiment};
-use cleave_protocol::api::placement::Mode;
 use serde_json::{Value, json};
 
 use super::{read_report, start_load, wait_for_progress};
-use crate::support::{Home, Req, SHOP, cleave_in, wait_for};
+use crate::support::{Home, Req, cleave_in, wait_for};
 
 /// Three of ten requests need `cart`: one call from `frontend`, and then its state. The others need only `frontend`.
 pub(super) const SCENARIO: &str = r#"
@@ -189,35 +177,4 @@ fn replicas_of_a_monolith_share_the_requests_and_keep_their_calls() {
             .then_some(())
             .ok_or_else(|| format!("{nodes:?}"))
     });
-}
-
-/// The end of ten processes needs more CPU time than the requests of a short block.
-#[test]
-fn side_is_applied_only_when_the_processes_of_the_last_one_have_ended() {
-    let home = Home::shop().start();
-    let client = Client::new(&home.url(), Ok(None));
-    let api = Api::new(&client);
-    let target = format!("http://{}", home.ingress.address());
-    let new = NewExperiment {
-        kind: ExperimentKind::Comparison,
-        title: "trial".to_owned(),
-    };
-    let (_handle, stop) = stop::channel();
-    let sink: Sink = Arc::new(|_| {});
-
-    let switching = Lease::hold(&client, &target, &new, &stop, &sink, async |lease| {
-        let sides = [Mode::Apart, Mode::Together].map(Side::of_mode);
-        let mut switch = PlacementSwitch::new(lease, &api, &sides).await?;
-        for side in [0, 0, 1] {
-            assert!(switch.apply(side).await?);
-            let nodes = api.nodes().await?;
-            let running = process::memory(nodes[0].pid).map(|memory| memory.processes);
-            assert_eq!(running, Some([SHOP.len() + 1, 1][side]));
-        }
-        Ok(())
-    });
-    tokio::runtime::Runtime::new()
-        .unwrap()
-        .block_on(switching)
-        .unwrap();
 }
