@@ -77,7 +77,6 @@ mod tests {
             node: None,
             handler: None,
             text: text.to_owned(),
-            placements: Vec::new(),
         }
     }
 

@@ -66,7 +66,10 @@ pub async fn read_of_sides(
         side: None,
         experiments: Some(true),
         placement: Some(mode.as_str().to_owned()),
-        q: Some(format!("{{ .{} = nil }}", fields::EMULATED)),
+        q: Some(format!(
+            r#"{{ handler = "ingress" && .{} = nil }}"#,
+            fields::EMULATED
+        )),
         ..api.request_query(times)
     };
     read_matching(api, query, spoiled, requests_max, stop).await

@@ -235,6 +235,7 @@ fn measurement_routes() -> Router<AppState> {
         .serve(endpoints::RENEW_EXPERIMENT, experiments::renew)
         .serve(endpoints::SET_OVERLAY, experiments::set_overlay)
         .serve(endpoints::SIDES, experiments::sides)
+        .serve(endpoints::SIDE_FIGURES, experiments::side_figures)
         .serve(endpoints::END_EXPERIMENT, experiments::end)
         .0
 }

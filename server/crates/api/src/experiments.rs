@@ -17,6 +17,7 @@ use cleave_placement::Inventory;
 use cleave_protocol::api::experiments::{
     Experiment, ExperimentKind, LEASE_MS, NewExperiment, OutsideChange, Overlay, Side,
 };
+use cleave_protocol::api::side_figures::{SideFigures, SideFiguresQuery};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -43,6 +44,9 @@ pub trait ExperimentHost: Send + Sync + 'static {
 
     /// Returns the sides, the oldest first.
     fn sides(&self) -> Vec<Side>;
+
+    /// Returns the counters of a side.
+    fn side_figures(&self, query: SideFiguresQuery) -> BoxFuture<'_, Result<SideFigures, ApiError>>;
 
     /// Ends all sides, and waits for the end of their processes.
     fn end_sides(&self) -> BoxFuture<'_, ()>;
@@ -156,6 +160,16 @@ impl Experiments {
     /// Returns the sides of a running comparison.
     pub(crate) fn sides(&self, id: &str) -> Result<Vec<Side>, ApiError> {
         self.running_comparison(id).map(|_| self.host.sides())
+    }
+
+    /// Returns the counters of a side of a running comparison.
+    pub(crate) async fn side_figures(
+        &self,
+        id: &str,
+        query: SideFiguresQuery,
+    ) -> Result<SideFigures, ApiError> {
+        self.running_comparison(id)?;
+        self.host.side_figures(query).await
     }
 
     /// Ends a lease, and waits for the end of its sides.

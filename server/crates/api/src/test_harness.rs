@@ -336,7 +336,6 @@ impl HomeApi for FakeHome {
 
     fn event_log(&self, query: &EventLogQuery) -> Page<LifecycleEvent> {
         let entry = LifecycleEvent {
-            placements: Vec::new(),
             number: 7,
             unix_ms: 5,
             kind: EventKind::NodeDied,

@@ -93,7 +93,6 @@ impl EventLog {
             node: node.cloned(),
             handler: handler.cloned(),
             text,
-            placements: Vec::new(),
         };
         if log.entries.len() == ENTRIES_MAX {
             log.entries.pop_front();

@@ -6,6 +6,7 @@ mod faults;
 mod file_owners;
 mod instance_totals;
 mod replies;
+mod reports;
 mod usage;
 
 use std::collections::BTreeMap;
@@ -365,7 +366,7 @@ impl NodeRegistry {
     }
 
     /// Returns the instance metrics of all children, by handler.
-    pub(super) fn instance_stats(&self) -> Vec<(HandlerName, cleave_protocol::control::InstanceMetrics)> {
+    fn instance_stats(&self) -> Vec<(HandlerName, cleave_protocol::control::InstanceMetrics)> {
         let children = self.child_states.lock();
         children
             .values()

@@ -21,6 +21,7 @@ use cleave_protocol::api::policies::{
 };
 use cleave_protocol::policy::{DefaultPolicies, Fallback, Policies};
 use cleave_protocol::{HandlerName, InvalidInput, format, invalid};
+use cleave_router::edges::EdgeKey;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -29,6 +30,7 @@ use self::activity::Activity;
 
 pub use self::resolve::{ResolvedPolicies, resolve_policies};
 use crate::handlers::Handlers;
+use crate::local_node::LocalNode;
 use crate::nodes::NodeRegistry;
 use crate::queued_edges::{edge_timeouts, resolve_queued_edges};
 use cleave_config::{Config, EdgeName, EdgeRule, PolicySwitches};
@@ -251,17 +253,23 @@ impl PolicyApi for HomePolicies {
     }
 
     fn describe(&self, edges: &mut [Edge]) {
-        let mut decisions = self.nodes.local_node.router.decisions();
-        let routes = self.nodes.local_node.routes();
+        describe_policies(&self.nodes.local_node, edges);
         let activity = self.activity.lock();
         for edge in edges {
-            let applied = routes.policies.0.edges.iter().find(|applied| {
-                applied.caller == edge.caller && applied.interface.is_compatible_with(&edge.interface)
-            });
-            edge.policy = applied.map(|applied| applied.policy.clone());
-            let key = cleave_router::edges::EdgeKey::from(&*edge);
-            edge.policy_status = decisions.remove(&key);
-            edge.policy_actions = activity.actions(&key);
+            edge.policy_actions = activity.actions(&EdgeKey::from(&*edge));
         }
+    }
+}
+
+/// Adds to each edge its policy in the routes of a node, and what that policy has decided.
+pub(crate) fn describe_policies(node: &LocalNode, edges: &mut [Edge]) {
+    let mut decisions = node.router.decisions();
+    let routes = node.routes();
+    for edge in edges {
+        let applied = routes.policies.0.edges.iter().find(|applied| {
+            applied.caller == edge.caller && applied.interface.is_compatible_with(&edge.interface)
+        });
+        edge.policy = applied.map(|applied| applied.policy.clone());
+        edge.policy_status = decisions.remove(&EdgeKey::from(&*edge));
     }
 }

@@ -5,9 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cleave_api::ProgramOutputs;
-use cleave_broker::queue::{QueueDispatch, QueueEdge};
+use cleave_broker::queue::{QueueDispatch, QueueEdge, Queues};
 use cleave_broker::state::StateDispatch;
 use cleave_call::dispatch::{Call, Dispatch, Dispatcher, ReplyFuture};
+use cleave_call::telemetry::Recorder;
 use cleave_config::Config;
 use cleave_ingress::WebsocketService;
 use cleave_objects::{self as blobs, BlobDispatch};
@@ -36,6 +37,13 @@ pub(super) struct Services {
     pub(super) settings: Arc<SettingsDispatch>,
     pub(super) queue: Arc<QueueDispatch>,
     pub(super) owners: FileOwners,
+}
+
+/// What the services of a side do not take from those of the operator.
+pub(super) struct SideServices<'s> {
+    pub(super) recorder: &'s Arc<Recorder>,
+    pub(super) queues: &'s Queues,
+    pub(super) settings: SettingsDispatch,
 }
 
 impl Services {
@@ -78,22 +86,36 @@ impl Services {
         }
     }
 
-    /// Returns the services of an experiment's side. It shares the state and the objects, but has data folders of its
-    /// own, and cannot send to the WebSocket connections of real users.
-    pub(super) fn of_side(&self, settings: SettingsDispatch, websockets: &Arc<WebsocketService>) -> Self {
-        let settings = Arc::new(settings);
+    /// Returns the services of an experiment's side. It shares the state and the objects, but has data folders and
+    /// messages of its own, and cannot send to the WebSocket connections of real users.
+    pub(super) fn of_side(&self, config: &Config, stores: &Stores, side: SideServices<'_>) -> Self {
+        let recorder = || Arc::clone(side.recorder);
+        let transactions = side.queues.transactions().clone();
+        let state = Arc::new(StateDispatch::new(stores.state.clone(), transactions, recorder()));
+        let queue = Arc::new(QueueDispatch::new(
+            side.queues.clone(),
+            recorder(),
+            self.queue.grants(),
+        ));
+        let settings = Arc::new(side.settings);
+        let websockets = Arc::new(WebsocketService::new(config.websocket, recorder()));
+
         let services = self.services.iter().map(|(name, shared)| {
             let service = match *name {
+                builtin::state::INTERFACE => Arc::clone(&state) as Dispatcher,
+                builtin::queue::INTERFACE => Arc::clone(&queue) as Dispatcher,
                 builtin::settings::INTERFACE => Arc::clone(&settings) as Dispatcher,
-                builtin::websocket::INTERFACE => Arc::clone(websockets) as Dispatcher,
+                builtin::websocket::INTERFACE => Arc::clone(&websockets) as Dispatcher,
                 _ => Arc::clone(shared),
             };
             (*name, service)
         });
         Self {
             services: services.collect(),
-            websockets: Arc::clone(websockets),
+            queued_edges: Arc::new(QueueEdge::new(side.queues.clone(), recorder())),
+            websockets,
             settings,
+            queue,
             ..self.clone()
         }
     }

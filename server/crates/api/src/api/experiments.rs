@@ -4,9 +4,10 @@ use axum::Json;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::experiments::{Experiment, ExperimentProgress, NewExperiment, Overlay, Side};
 use cleave_protocol::api::faults::HandlerFault;
+use cleave_protocol::api::side_figures::{SideFigures, SideFiguresQuery};
 use http::StatusCode;
 
-use super::extract::{JsonBody, PathParam};
+use super::extract::{JsonBody, PathParam, QueryParams};
 use super::{AppState, JsonResult, faults, single_page};
 use crate::ApiError;
 
@@ -43,6 +44,14 @@ pub(super) async fn set_overlay(
 
 pub(super) async fn sides(app: AppState, PathParam(id): PathParam<String>) -> JsonResult<Page<Side>> {
     app.experiments.sides(&id).map(single_page)
+}
+
+pub(super) async fn side_figures(
+    app: AppState,
+    PathParam(id): PathParam<String>,
+    QueryParams(query): QueryParams<SideFiguresQuery>,
+) -> JsonResult<SideFigures> {
+    app.experiments.side_figures(&id, query).await.map(Json)
 }
 
 pub(super) async fn end(app: AppState, PathParam(id): PathParam<String>) -> JsonResult<Experiment> {

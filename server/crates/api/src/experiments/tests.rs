@@ -37,6 +37,10 @@ impl ExperimentHost for RecordingHost {
         self.sides.lock().clone()
     }
 
+    fn side_figures(&self, _: SideFiguresQuery) -> BoxFuture<'_, Result<SideFigures, ApiError>> {
+        Box::pin(std::future::ready(Ok(SideFigures::default())))
+    }
+
     fn end_sides(&self) -> BoxFuture<'_, ()> {
         self.sides.lock().clear();
         Box::pin(tokio::time::sleep(Duration::from_millis(10)))

@@ -41,6 +41,11 @@ impl QueueDispatch {
         }
     }
 
+    /// Returns the grants of each handler.
+    pub fn grants(&self) -> BTreeMap<HandlerName, Grants> {
+        self.granted.read().clone()
+    }
+
     /// Replaces the grants of a handler.
     pub fn set_grants(&self, handler: &HandlerName, grants: Grants) {
         self.granted.write().insert(handler.clone(), grants);

@@ -22,7 +22,7 @@ use cleave_protocol::api::edges::Delivery;
 use cleave_protocol::api::event_log::{EventKind, EventLogQuery, LifecycleEvent};
 use cleave_protocol::api::faults::HandlerFault;
 use cleave_protocol::api::handlers::{Handler, HandlerAction, HandlerDetail, HandlerState, Lab};
-use cleave_protocol::api::nodes::{Node, NodeState, UsageHistory};
+use cleave_protocol::api::nodes::{Node, UsageHistory};
 use cleave_protocol::api::{Page, Status};
 use cleave_protocol::control::RejectionCounters;
 use cleave_protocol::{EdgePattern, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName};
@@ -43,48 +43,8 @@ impl Home {
         self.data.join("handlers")
     }
 
-    /// Adds the nodes and metrics of each handler.
-    fn add_live_stats(&self, mut listed: Vec<Handler>) -> Vec<Handler> {
-        let status = self.placement.status();
-        self.edges.add_calls(&mut listed);
-        let nodes = self.nodes();
-        let instances: Vec<_> = self
-            .local_node
-            .runtime
-            .instance_stats()
-            .into_iter()
-            .chain(self.nodes.instance_stats())
-            .collect();
-        let created = self.nodes.count_instances();
-        for handler in &mut listed {
-            let created = created.get(&handler.name).copied().unwrap_or_default();
-            let stats = &mut handler.stats;
-            stats.instances_created = created.all;
-            stats.instances_cold = created.cold;
-            stats.includes_faults = stats.errors > 0 && self.nodes.has_had_faults();
-            let place = status.handlers.get(&handler.name);
-            handler.nodes = place.map(|place| place.nodes.clone()).unwrap_or_default();
-            let own: Vec<&Node> = nodes
-                .iter()
-                .filter(|node| handler.nodes.contains(&node.name))
-                .collect();
-            let is_down = !own.is_empty() && own.iter().all(|node| node.state == NodeState::Down);
-            if is_down && handler.state == HandlerState::Serving {
-                let reasons = own.iter().find_map(|node| node.last_error.clone());
-                let reason = reasons.unwrap_or_else(|| "its node stopped".to_owned());
-                handler.state = HandlerState::Down { reason };
-            }
-            for (_, metrics) in instances.iter().filter(|(name, _)| *name == handler.name) {
-                stats.instances_idle += metrics.idle;
-                stats.instances_busy += metrics.busy;
-                stats.instance_start_p50_us = stats.instance_start_p50_us.max(metrics.start_p50_us);
-                stats.instances_ended += metrics.ended;
-                stats.memory_bytes += metrics.memory_bytes;
-                stats.run_ns += metrics.run_ns;
-                stats.run_calls += metrics.run_calls;
-            }
-        }
-        listed
+    fn add_live_stats(&self, listed: Vec<Handler>) -> Vec<Handler> {
+        self.nodes.add_live_stats(&self.placement.status(), listed)
     }
 
     /// Replaces the instances of a handler on every node, and the processes of its child nodes. Returns false if it

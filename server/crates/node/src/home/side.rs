@@ -4,6 +4,7 @@
 //! and serves it through another endpoint. It has the handlers and machines of its start, because a change of the operator
 //! ends the experiment.
 
+mod figures;
 mod settings;
 
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use cleave_api::ApiError;
+use cleave_broker::queue::{ConsumerConfig, QueueEdge, Queues};
 use cleave_call::telemetry::{Recorder, Sampler};
 use cleave_common::error_chain;
 use cleave_common::shutdown::Tasks;
@@ -19,18 +21,20 @@ use cleave_placement::PlacementController;
 use cleave_protocol::api::experiments::{self as api, Overlay};
 use cleave_protocol::api::placement::Placement;
 use cleave_protocol::control::Control;
-use cleave_protocol::{NodeName, SideId, Span};
+use cleave_protocol::{NodeName, SideId};
 use cleave_router::RouteTable;
 use cleave_router::edges::Edges;
 use cleave_runtime::host::settings::service::SettingsDispatch;
+use cleave_traces::SideTraces;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
 
 use self::settings::{KilledProcess, SideRules};
 use super::Home;
 use crate::backup::data_folders::FolderCopies;
 use crate::cluster::{ClusterConfig, ControlMessages};
 use crate::nodes::NodeRegistry;
+use crate::queued_edges::error_formatter;
+use crate::services::SideServices;
 
 /// Folder in the data directory with each side's copies of the data folders.
 pub(super) const FOLDER_COPIES: &str = ".sides";
@@ -49,6 +53,9 @@ pub(super) struct Side {
     ingress: Arc<cleave_ingress::Context>,
     nodes: Arc<NodeRegistry>,
     placement: PlacementController,
+    queues: Queues,
+    queued_edges: Arc<QueueEdge>,
+    traces: SideTraces,
     route_limits: Arc<RouteLimits>,
     killed: Mutex<Option<KilledProcess>>,
     folders: Mutex<Option<FolderCopies>>,
@@ -69,6 +76,7 @@ impl Side {
         let wanted = requested
             .clone()
             .unwrap_or_else(|| home.placement.status().desired);
+        let traces = home.stores.traces.of_side(&overlay.side, wanted.has_emulation());
         let (placement, intake) = home.placement.of_side(id, wanted, rules.inventory.clone())?;
 
         let failed = |error: anyhow::Error| {
@@ -81,10 +89,17 @@ impl Side {
         let (recorder, spans) = Recorder::channel(NodeName::home(), home.clock.clone());
         recorder.hide_secrets(home.stores.recorder.secrets().clone());
         let edges = Arc::new(Edges::new(home.clock.clone()));
-        let websockets = Arc::new(WebsocketService::new(
-            home.config.websocket,
-            Arc::clone(&recorder),
-        ));
+        let queues = home.stores.queues.of_side();
+        let own = SideServices {
+            recorder: &recorder,
+            queues: &queues,
+            settings,
+        };
+        let services = home.services.of_side(&home.config, &home.stores, own);
+        let (websockets, queued_edges) = (
+            Arc::clone(&services.websockets),
+            Arc::clone(&services.queued_edges),
+        );
         let cluster = ClusterConfig {
             data: &home.data,
             config: &home.config,
@@ -94,7 +109,7 @@ impl Side {
             edges: &edges,
             tasks: &tasks,
         };
-        let started = cluster.start_side(&home.nodes, home.services.of_side(settings, &websockets), intake);
+        let started = cluster.start_side(&home.nodes, services, intake);
         let (nodes, messages) = started.inspect_err(|_| tasks.cancel()).map_err(failed)?;
 
         let side = Arc::new(Self {
@@ -106,26 +121,42 @@ impl Side {
             ingress: Arc::clone(ingress),
             nodes,
             placement,
+            queues,
+            queued_edges,
+            traces,
             route_limits: Arc::new(home.policies.route_limits.duplicate()),
             killed: Mutex::default(),
             folders: Mutex::new(folders),
             tasks,
         });
+        side.tasks.spawn("side", Arc::clone(&side).follow(messages));
+        let ended = side.tasks.token().cancelled_owned();
         side.tasks
-            .spawn("side", Arc::clone(&side).follow(messages, spans));
+            .spawn("side spans", side.traces.clone().follow(spans, ended));
         side.set_rules(rules);
         side.set_faults(overlay).await;
+        side.open(recorder, websockets);
+        Ok(side)
+    }
+
+    /// Passes the requests and the messages of this side to its router.
+    fn open(&self, recorder: Arc<Recorder>, websockets: Arc<WebsocketService>) {
+        let router = &self.nodes.local_node.router;
+        self.queues.serve_side(ConsumerConfig {
+            dispatcher: Arc::clone(router) as _,
+            recorder: Arc::clone(&recorder),
+            format_error: error_formatter(Arc::clone(&self.home.handlers)),
+        });
 
         let own = SideIngress {
-            router: Arc::clone(&side.nodes.local_node.router),
+            router: Arc::clone(router),
             recorder,
-            sampler: Arc::new(Sampler::new(home.config.traces.sampling)),
-            route_limits: Arc::clone(&side.route_limits),
+            sampler: Arc::new(Sampler::new(self.home.config.traces.sampling)),
+            route_limits: Arc::clone(&self.route_limits),
             websockets,
-            tasks: side.tasks.child(),
+            tasks: self.tasks.child(),
         };
-        ingress.add_side(&side.token, own);
-        Ok(side)
+        self.ingress.add_side(&self.token, own);
     }
 
     /// Returns true if an overlay needs no other processes.
@@ -146,9 +177,11 @@ impl Side {
         }
     }
 
-    /// Refuses further requests, ends the processes, and deletes the copies of the data folders.
+    /// Refuses further requests, leaves its messages to the operator, ends the processes, and deletes the copies of the
+    /// data folders.
     pub(super) async fn stop(&self) {
         self.ingress.remove_side(&self.token);
+        self.queues.end_side();
         let _ = tokio::time::timeout(DRAIN_MAX, self.nodes.drain_all()).await;
 
         self.tasks.cancel();
@@ -162,29 +195,36 @@ impl Side {
         let _ = tokio::task::spawn_blocking(move || drop(folders)).await;
     }
 
-    /// Takes the messages of the nodes, and the spans of the ingress, until the side stops.
-    async fn follow(self: Arc<Self>, mut messages: ControlMessages, mut spans: mpsc::Receiver<Box<Span>>) {
+    /// Takes the messages of the nodes until the side stops.
+    async fn follow(self: Arc<Self>, mut messages: ControlMessages) {
         loop {
             tokio::select! {
                 biased;
                 Some((node, message)) = messages.recv() => self.handle_control(&node, message),
-                Some(span) = spans.recv() => self.home.stores.recorder.record(span),
                 () = self.tasks.cancelled() => return,
             }
         }
     }
 
-    fn handle_control(&self, node: &NodeName, message: Control) {
+    fn handle_control(&self, node: &NodeName, mut message: Control) {
+        if let Some(machines) = &self.home.machines {
+            machines.correct_clock(node, &mut message);
+        }
+
         let router = &self.nodes.local_node.router;
-        match &message {
-            Control::Spans(_) | Control::Logs(_) => return self.home.handle_control(node, message),
-            Control::Metrics(metrics) => {
+        match message {
+            Control::Spans(spans) => return self.traces.ingest(spans),
+            Control::Logs(lines) => {
+                let recorder = &self.home.stores.recorder;
+                return lines.into_iter().for_each(|line| recorder.record_log(line));
+            }
+            Control::Metrics(ref metrics) => {
                 router
                     .edges()
                     .merge(node, metrics.incarnation, metrics.edges.clone());
                 router.merge_decisions(node, metrics.incarnation, metrics.policies.0.edges.clone());
             }
-            Control::Ready { generation, .. } => router.edges().set_node_generation(node, *generation),
+            Control::Ready { generation, .. } => router.edges().set_node_generation(node, generation),
             _ => {}
         }
         self.nodes.handle_control(node, message);

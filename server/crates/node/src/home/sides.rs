@@ -7,6 +7,7 @@ use cleave_api::ApiError;
 use cleave_api::experiments::ExperimentHost;
 use cleave_protocol::SideId;
 use cleave_protocol::api::experiments::{self as api, Experiment, Overlay, SIDES_MAX};
+use cleave_protocol::api::side_figures::{SideFigures, SideFiguresQuery};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
@@ -81,6 +82,18 @@ impl ExperimentHost for HomeSides {
 
     fn sides(&self) -> Vec<api::Side> {
         self.sides.lock().iter().map(|side| side.describe()).collect()
+    }
+
+    fn side_figures(&self, query: SideFiguresQuery) -> BoxFuture<'_, Result<SideFigures, ApiError>> {
+        Box::pin(async move {
+            let side = self.find(&query.side).ok_or_else(|| {
+                let name = &query.side;
+                ApiError::not_found(format!(
+                    "the experiment has no side `{name}`; set an overlay with that name"
+                ))
+            })?;
+            side.figures(&query).await
+        })
     }
 
     fn end_sides(&self) -> BoxFuture<'_, ()> {

@@ -10,12 +10,13 @@ use tokio::sync::oneshot;
 /// Handlers that a node could not load, with the reasons.
 pub(super) type FailedHandlers = Vec<(HandlerName, String)>;
 
-/// A reply that a request waits for, with the generation that it names.
+/// A reply that a request waits for, with the generation or the number that it names.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ExpectedReply {
     Prepared(NodeName, u64),
     Ready(NodeName, u64),
     FaultsApplied(NodeName, u64),
+    Reported(NodeName, u64),
 }
 
 /// The expected replies, each with the incarnation that will send it.
@@ -44,6 +45,7 @@ impl PendingReplies {
             Control::FaultsApplied { generation } => {
                 (ExpectedReply::FaultsApplied(node, generation), Vec::new())
             }
+            Control::Reported { number } => (ExpectedReply::Reported(node, number), Vec::new()),
             _ => return,
         };
         if let Some((_, waiting)) = self.0.lock().remove(&reply) {
@@ -57,9 +59,9 @@ impl PendingReplies {
     pub(super) fn abandon(&self, ended: &NodeName, incarnation: u64) {
         self.0.lock().retain(|reply, (expected, _)| match reply {
             ExpectedReply::Prepared(..) => true,
-            ExpectedReply::Ready(node, _) | ExpectedReply::FaultsApplied(node, _) => {
-                node != ended || *expected > incarnation
-            }
+            ExpectedReply::Ready(node, _)
+            | ExpectedReply::FaultsApplied(node, _)
+            | ExpectedReply::Reported(node, _) => node != ended || *expected > incarnation,
         });
     }
 }

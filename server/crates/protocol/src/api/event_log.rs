@@ -87,18 +87,6 @@ pub struct LifecycleEvent {
     pub handler: Option<HandlerName>,
     /// Description without a full stop.
     pub text: String,
-    /// Of an experiment: the placements that became active, the oldest first. The last one is the operator's again.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub placements: Vec<ExperimentPlacement>,
-}
-
-/// A placement that became active because of an experiment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct ExperimentPlacement {
-    pub unix_ms: u64,
-    /// True if it had network emulation.
-    pub is_emulated: bool,
 }
 
 /// Filters and paging of `event-log`.

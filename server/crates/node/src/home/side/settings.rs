@@ -102,6 +102,7 @@ impl Side {
     }
 
     pub(super) fn set_rules(&self, rules: SideRules) {
+        self.queued_edges.set_edges(rules.queued.settings);
         let local_node = &self.nodes.local_node;
         *local_node.built_in_exports.lock() = [built_in_exports(), rules.queued.exports].concat();
         local_node.publish_exports();
