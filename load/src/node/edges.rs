@@ -3,7 +3,7 @@
 //! Only complete traces of HTTP requests count, with those of the messages that they sent. So the counts depend neither
 //! on the time at which a consumer ran, nor on spans that are still missing.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use cleave_load_generator::recorder::StepIndex;
 use cleave_load_model::scenario::Scenario;
 use cleave_protocol::api::traces::TraceDetail;
 use cleave_protocol::span::SpanStatus;
-use cleave_protocol::{ErrorCode, NodeName, SpanId, TraceId, Transport};
+use cleave_protocol::{ErrorCode, TraceId};
 use tokio::task::JoinSet;
 
 use crate::node::api::Api;
@@ -88,7 +88,7 @@ pub async fn read(
 
 /// Returns the trace of a request and those of its messages, unless it lacks some of its calls.
 async fn read_request(api: Api, id: TraceId, deadline: Instant) -> Option<(TraceDetail, Vec<TraceDetail>)> {
-    let mut trace = api.complete_trace(id, deadline).await?;
+    let trace = api.complete_trace(id, deadline).await?;
     let is_shed = |status: &SpanStatus| {
         matches!(
             status,
@@ -102,72 +102,6 @@ async fn read_request(api: Api, id: TraceId, deadline: Instant) -> Option<(Trace
         return None;
     }
 
-    let mut messages = api.message_traces(&trace, deadline).await;
-    messages.iter_mut().chain([&mut trace]).for_each(show_as_placed);
+    let messages = api.message_traces(&trace, deadline).await;
     Some((trace, messages))
-}
-
-/// Gives the spans of a side the nodes of its placement. The process with the handlers that stay at home then is
-/// `home`, so its calls from the ingress and to the state are not remote. They keep their times.
-fn show_as_placed(trace: &mut TraceDetail) {
-    let home = NodeName::home();
-    let is_for_home = |node: &NodeName| node.side().is_some() && node.without_side() == home;
-    let spans = || trace.spans.iter().map(|row| &row.span);
-    let nodes: HashMap<SpanId, &NodeName> = spans().map(|span| (span.span_id, &span.node)).collect();
-    let mut within_home = HashSet::new();
-    for (span, parent) in spans().filter_map(|span| Some((span, span.parent_id?))) {
-        let ends = [Some(&span.node), nodes.get(&parent).copied()];
-        if ends.contains(&Some(&home)) && ends.into_iter().flatten().any(is_for_home) {
-            within_home.extend([span.span_id, parent]);
-        }
-    }
-
-    for span in trace.spans.iter_mut().map(|row| &mut row.span) {
-        span.node = span.node.without_side();
-        if span.transport == Some(Transport::Uds) && within_home.contains(&span.span_id) {
-            span.transport = Some(Transport::Direct);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use cleave_load_generator::test_server::traces::{call, trace};
-    use cleave_protocol::SpanKind;
-
-    use super::*;
-
-    #[test]
-    fn only_calls_between_the_processes_of_a_placement_are_remote() {
-        let hops = [
-            ("home", "side-1.home"),
-            ("side-1.home", "side-1.cart"),
-            ("side-1.cart", "home"),
-            ("side-1.home", "home"),
-        ];
-        let mut rows = Vec::new();
-        for (id, (from, to)) in (2..).zip(hops) {
-            let mut client = call("a", "b", Transport::Uds, id);
-            client.span.node = NodeName::parse(from).unwrap();
-            let mut server = call("b", "a", Transport::Uds, 100 + id);
-            server.span.kind = SpanKind::Server;
-            server.span.parent_id = Some(client.span.span_id);
-            server.span.node = NodeName::parse(to).unwrap();
-            rows.extend([client, server]);
-        }
-
-        let mut placed = trace(rows);
-        show_as_placed(&mut placed);
-        let calls = placed.spans.iter().skip(1).step_by(2).map(|row| &row.span);
-        let found: Vec<_> = calls
-            .map(|span| (span.node.as_str(), span.transport.unwrap()))
-            .collect();
-        let expected = [
-            ("home", Transport::Direct),
-            ("home", Transport::Uds),
-            ("cart", Transport::Uds),
-            ("home", Transport::Direct),
-        ];
-        assert_eq!(found, expected);
-    }
 }

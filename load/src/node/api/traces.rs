@@ -1,13 +1,13 @@
 //! Reads the stored traces of HTTP requests, and of the messages that these requests sent.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::time::Instant;
 
 use anyhow::Context;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::traces::{TraceDetail, TracePage, TraceQuery};
-use cleave_protocol::{HandlerName, SpanKind, TraceId};
+use cleave_protocol::{HandlerName, NodeName, SpanId, SpanKind, TraceId, Transport};
 
 use super::{Api, POLL};
 
@@ -86,7 +86,7 @@ impl Api {
             // An error can mean that no span has arrived yet.
             let trace = self.fetch(&endpoints::TRACE.at(id)).await.ok();
             if trace.as_ref().is_some_and(&is_ready) || Instant::now() >= deadline {
-                return trace;
+                return trace.map(as_placed);
             }
             tokio::time::sleep(POLL).await;
         }
@@ -105,4 +105,68 @@ fn sent_messages(trace: &TraceDetail) -> usize {
 fn consumers(trace: &TraceDetail) -> impl Iterator<Item = TraceId> {
     let links = trace.linked.iter();
     links.filter(|link| link.follows).map(|link| link.trace_id)
+}
+
+/// Gives the spans of a side the nodes of its placement. The process with the handlers that stay at home then is
+/// `home`, so its calls from the ingress and to the state are not remote. They keep their times.
+fn as_placed(mut trace: TraceDetail) -> TraceDetail {
+    let home = NodeName::home();
+    let is_for_home = |node: &NodeName| node.side().is_some() && node.without_side() == home;
+    let spans = || trace.spans.iter().map(|row| &row.span);
+    let nodes: HashMap<SpanId, &NodeName> = spans().map(|span| (span.span_id, &span.node)).collect();
+    let mut within_home = HashSet::new();
+    for (span, parent) in spans().filter_map(|span| Some((span, span.parent_id?))) {
+        let ends = [Some(&span.node), nodes.get(&parent).copied()];
+        if ends.contains(&Some(&home)) && ends.into_iter().flatten().any(is_for_home) {
+            within_home.extend([span.span_id, parent]);
+        }
+    }
+
+    for span in trace.spans.iter_mut().map(|row| &mut row.span) {
+        span.node = span.node.without_side();
+        if span.transport == Some(Transport::Uds) && within_home.contains(&span.span_id) {
+            span.transport = Some(Transport::Direct);
+        }
+    }
+    trace
+}
+
+#[cfg(test)]
+mod tests {
+    use cleave_load_generator::test_server::traces::{call, trace};
+
+    use super::*;
+
+    #[test]
+    fn only_calls_between_the_processes_of_a_placement_are_remote() {
+        let hops = [
+            ("home", "side-1.home"),
+            ("side-1.home", "side-1.cart"),
+            ("side-1.cart", "home"),
+            ("side-1.home", "home"),
+        ];
+        let mut rows = Vec::new();
+        for (id, (from, to)) in (2..).zip(hops) {
+            let mut client = call("a", "b", Transport::Uds, id);
+            client.span.node = NodeName::parse(from).unwrap();
+            let mut server = call("b", "a", Transport::Uds, 100 + id);
+            server.span.kind = SpanKind::Server;
+            server.span.parent_id = Some(client.span.span_id);
+            server.span.node = NodeName::parse(to).unwrap();
+            rows.extend([client, server]);
+        }
+
+        let placed = as_placed(trace(rows));
+        let calls = placed.spans.iter().skip(1).step_by(2).map(|row| &row.span);
+        let found: Vec<_> = calls
+            .map(|span| (span.node.as_str(), span.transport.unwrap()))
+            .collect();
+        let expected = [
+            ("home", Transport::Direct),
+            ("home", Transport::Uds),
+            ("cart", Transport::Uds),
+            ("home", Transport::Direct),
+        ];
+        assert_eq!(found, expected);
+    }
 }
