@@ -3,43 +3,55 @@
 mod figures;
 mod real_client;
 mod routes;
+mod sides;
 
 use std::process::Stdio;
 
 use cleave_common::test_seed::seeded_command;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::event_log::EventKind;
-use cleave_protocol::api::experiments::Experiment;
+use cleave_protocol::api::experiments::{Experiment, Side};
 use cleave_protocol::api::load_tests::{LoadTestRequest, LoadTestState};
-use cleave_protocol::api::placement::Accepted;
 use serde_json::{Value, json};
 
 use crate::demo::DemoProcess;
-use crate::support::{Home, Req, cleave, read_component, wait_for};
+use crate::support::{Home, Req, Response, Visitor, children_of, cleave, read_component, wait_for};
 
 /// A comparison that does not end by itself during a test.
 const LONG_COMPARISON: &str = "--target /cart --split cart --rate 10 --duration 1h";
 
 /// A lease that the test holds as a load generator would.
-struct TestLease<'h> {
+pub(crate) struct TestLease<'h> {
     home: &'h Home,
     id: String,
 }
 
 impl<'h> TestLease<'h> {
-    fn begin(home: &'h Home) -> Self {
+    pub(crate) fn begin(home: &'h Home) -> Self {
         let request =
             Req::to(&endpoints::BEGIN_EXPERIMENT).json(&json!({"kind": "comparison", "title": "trial"}));
         let id = home.api.send(request).expect::<Experiment>().id;
         Self { home, id }
     }
 
-    fn set_overlay(&self, overlay: &Value) {
+    fn try_overlay(&self, overlay: &Value) -> Response {
+        self.renew();
         let request = Req::to(&endpoints::SET_OVERLAY.at(&self.id)).json(overlay);
-        let generation = self.home.api.send(request).expect::<Accepted>().generation;
-        self.wait_until("the placement of the overlay", || {
-            self.home.placement().actual_generation >= generation
-        });
+        self.home.api.send(request)
+    }
+
+    /// Starts or changes a side, and waits until all its handlers serve.
+    pub(crate) fn set_overlay(&self, overlay: &Value) -> Side {
+        let id = self.try_overlay(overlay).expect::<Side>().id;
+        wait_for("the processes of the side", || {
+            self.renew();
+            let sides = self.home.api.fetch(&endpoints::SIDES.at(&self.id)).items;
+            let side = sides
+                .into_iter()
+                .find(|side| side.id == id)
+                .expect("it is listed");
+            if side.placement.settled { Ok(side) } else { Err(format!("{side:?}")) }
+        })
     }
 
     fn renew(&self) -> Experiment {
@@ -55,7 +67,7 @@ impl<'h> TestLease<'h> {
         });
     }
 
-    fn end(self) -> Experiment {
+    pub(crate) fn end(self) -> Experiment {
         self.home.api.fetch(&endpoints::END_EXPERIMENT.at(&self.id))
     }
 }
@@ -122,9 +134,10 @@ fn second_experiment_tries_no_request_during_a_comparison() {
 }
 
 #[test]
-fn settings_of_a_killed_generator_end_with_its_lease() {
+fn sides_of_a_killed_generator_end_with_its_lease() {
     let home = Home::shop().start();
     let before = home.place(&json!({"mode": "groups", "groups": [["ad"]]})).desired;
+    let own_processes = children_of(home.pid());
     let side = "[placement]\nmode = 'groups'\ngroups = [['cart']]\n[policies]\nenabled = false";
     std::fs::write(home.folder().join("side.toml"), side).unwrap();
     let load = start_load(
@@ -145,7 +158,9 @@ fn settings_of_a_killed_generator_end_with_its_lease() {
             "{refused}"
         );
     }
-    assert!(!home.api.fetch(&endpoints::POLICIES).enabled);
+    assert!(home.api.fetch(&endpoints::POLICIES).enabled);
+    assert_eq!(home.placement().desired, before);
+    assert_eq!(children_of(home.pid()).len(), own_processes.len() + 4);
 
     load.stop_with_signal(libc::SIGKILL);
     let event = wait_for("the end of the experiment as the newest event", || {
@@ -157,15 +172,7 @@ fn settings_of_a_killed_generator_end_with_its_lease() {
         }
     });
     assert_eq!(event.kind, EventKind::Experiment);
-    assert!(
-        event.placements.iter().any(|placement| placement.is_emulated),
-        "{event:?}"
-    );
-    assert_eq!(
-        (home.placement().desired, home.placement().covered),
-        (before, None)
-    );
-    assert!(home.api.fetch(&endpoints::POLICIES).enabled);
+    assert_eq!(children_of(home.pid()), own_processes);
 }
 
 #[test]
@@ -243,39 +250,6 @@ fn signal_ends_a_load_test_with_its_report_and_the_code_of_the_signal() {
 }
 
 #[test]
-fn change_of_the_operator_starts_from_the_settings_below_the_overlay() {
-    let home = Home::shop().start();
-    run(&home, "fault set ad --delay 7ms --for 1h").ok();
-    let delays = || {
-        Vec::from_iter(
-            home.api
-                .fetch(&endpoints::FAULTS)
-                .items
-                .iter()
-                .map(|one| one.fault.delay_ms),
-        )
-    };
-    let overlay = json!({
-        "placement": {"mode": "groups", "groups": [["cart"]], "delay": "3ms"},
-        "fault": {"handler": "ad", "fault": {"delay_ms": 900, "expires_in_ms": 3_600_000}},
-    });
-
-    TestLease::begin(&home).set_overlay(&overlay);
-    assert_eq!(delays(), [900]);
-    run(&home, "place --split email").ok();
-    assert_eq!(
-        (home.placement().actual.to_string().as_str(), delays()),
-        ("groups [email]", vec![7])
-    );
-
-    let lease = TestLease::begin(&home);
-    lease.set_overlay(&overlay);
-    run(&home, "fault set ad --delay 8ms --for 1h").ok();
-    lease.end();
-    assert_eq!(delays(), [8]);
-}
-
-#[test]
 fn message_of_an_edge_that_an_experiment_has_queued_is_delivered_after_it() {
     const QUEUE: &str = "checkout.email";
     let home = Home::shop().start();
@@ -290,7 +264,8 @@ fn message_of_an_edge_that_an_experiment_has_queued_is_delivered_after_it() {
     );
 
     let lease = TestLease::begin(&home);
-    lease.set_overlay(&json!({"via": {"checkout -> email": "queue"}}));
+    let side = lease.set_overlay(&json!({"via": {"checkout -> email": "queue"}}));
+    Visitor::new(&home.ingress.of_side(&side)).buy_something();
     home.visitor().buy_something();
     lease.end();
     home.visitor().buy_something();
@@ -300,7 +275,7 @@ fn message_of_an_edge_that_an_experiment_has_queued_is_delivered_after_it() {
         json!({"paused": false}),
     );
     let queue = home.wait_queue(QUEUE, |queue| queue.done > 0 && queue.ready + queue.leased == 0);
-    assert_eq!(queue.done, 1, "the second order calls directly");
+    assert_eq!(queue.done, 1, "real orders call directly");
 }
 
 #[test]

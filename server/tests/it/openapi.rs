@@ -179,6 +179,7 @@ impl Checker<'_> {
         let id = begun["id"].as_str().expect("an id");
         let overlay = json!({"placement": {"mode": "together"}, "policies": false});
         self.send(&endpoints::SET_OVERLAY.at(id), &overlay);
+        self.get(&endpoints::SIDES.at(id));
         self.send(
             &endpoints::RENEW_EXPERIMENT.at(id),
             &json!({"progress": "round 1"}),

@@ -1,6 +1,6 @@
 //! Public functions at the ingress, as JSON and as gRPC. `cargo xtask interop` uses them with clients of others.
 
-mod grpc;
+pub(crate) mod grpc;
 mod guards;
 mod versions;
 

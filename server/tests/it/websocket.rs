@@ -7,12 +7,14 @@ mod moves;
 use std::io::Write as _;
 use std::net::TcpStream;
 
+use cleave_protocol::api::experiments::SIDE_HEADER;
 use http::StatusCode;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::tungstenite::{self, Error, HandshakeError, Message, WebSocket};
 
+use crate::experiments::TestLease;
 use crate::support::{Home, Req, WATCHDOG, cleave, wait_for};
 
 const GUEST: &str = "guests/websocket-async";
@@ -343,4 +345,21 @@ fn messages_wait_for_an_overloaded_or_stopped_handler() {
     (0..20).for_each(|number| client.send(number.to_string()));
     run(&["handler", "start", "one"]);
     (0..20).for_each(|number| assert_eq!(client.text(), number.to_string()));
+}
+
+#[test]
+#[ignore = "needs components"]
+fn side_of_an_experiment_reaches_only_its_own_connections() {
+    let home = start("");
+    let (mut real, real_id) = Client::greeted(&home, "/~one/");
+    let lease = TestLease::begin(&home);
+    let side = lease.set_overlay(&json!({}));
+
+    let (mut client, _) = Client::try_open(&home, "/~one/", &[(SIDE_HEADER, &side.token)]).unwrap();
+    client.text();
+    assert_eq!(client.ask(&format!("send {real_id} hello")), "Ok(false)");
+
+    lease.end();
+    assert_eq!(client.end().0, 1001);
+    assert_eq!(real.ask("still there"), "still there");
 }

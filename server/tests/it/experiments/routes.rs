@@ -99,13 +99,12 @@ fn settings(home: &Home) -> Value {
     ])
 }
 
-/// Sends a request during a comparison without policies. Returns the cause of its end, or one of the three words.
+/// Sends a request during a comparison. Returns the cause of its end, or one of the three words.
 fn effect_of(home: &Home, request: Req, may_end: bool) -> String {
     wait_for("all processes", || {
         home.placement().settled.then_some(()).ok_or_else(String::new)
     });
     let lease = TestLease::begin(home);
-    lease.set_overlay(&json!({"policies": false}));
     let requests = || home.api.fetch(&endpoints::STATUS).requests.expect("a count");
     let before = (settings(home), requests());
 
@@ -126,7 +125,6 @@ fn effect_of(home: &Home, request: Req, may_end: bool) -> String {
         None => "harmless".to_owned(),
     };
     lease.end();
-    assert!(home.api.fetch(&endpoints::POLICIES).enabled);
     effect
 }
 

@@ -18,13 +18,13 @@ use crate::support::{Home, Req, WATCHDOG, cleave, wait_for};
 const CATALOG: &str = "shop.catalog.v0_1.Catalog";
 const HEALTH: &str = "grpc.health.v1.Health";
 
-pub(super) struct Client {
+pub(crate) struct Client {
     runtime: Runtime,
     channel: Channel,
 }
 
 impl Client {
-    pub(super) fn new(home: &Home) -> Self {
+    pub(crate) fn new(home: &Home) -> Self {
         let address = format!("http://{}", home.ingress.address()).parse();
         Self {
             runtime: Runtime::new().expect("a runtime starts"),
@@ -43,7 +43,7 @@ impl Client {
         self.runtime.block_on(asked).expect("the ingress has reflection")
     }
 
-    pub(super) fn send(
+    pub(crate) fn send(
         &self,
         path: &str,
         headers: &[(&'static str, &str)],
@@ -86,7 +86,7 @@ impl Client {
     }
 }
 
-pub(super) fn body(message: &[u8]) -> Bytes {
+pub(crate) fn body(message: &[u8]) -> Bytes {
     [&[0][..], &(message.len() as u32).to_be_bytes(), message]
         .concat()
         .into()

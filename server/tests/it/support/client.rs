@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use cleave_protocol::api::Page;
 use cleave_protocol::api::endpoint::Endpoint;
+use cleave_protocol::api::experiments::{SIDE_HEADER, Side};
 use cleave_protocol::api::problem::Problem;
 use http::header::{HeaderName, HeaderValue};
 use http::{HeaderMap, Method, Request, StatusCode};
@@ -44,7 +45,8 @@ pub(crate) struct Client {
     address: String,
     pool: Pool<HttpConnector, Full<Bytes>>,
     typed: cleave_client::Client,
-    token: Option<String>,
+    /// They are added to each request.
+    headers: Vec<(&'static str, String)>,
 }
 
 /// A request to send.
@@ -137,7 +139,7 @@ impl Client {
             address: address.to_owned(),
             pool,
             typed: typed.waiting(WATCHDOG),
-            token: None,
+            headers: Vec::new(),
         }
     }
 
@@ -150,8 +152,16 @@ impl Client {
         let typed = cleave_client::Client::new(self.typed.server(), Ok(Some(credentials)));
         Self {
             typed: typed.waiting(WATCHDOG),
-            token: Some(token.to_owned()),
+            headers: vec![("authorization", format!("Bearer {token}"))],
             ..self
+        }
+    }
+
+    /// Returns a client of the ingress whose requests go to the side of an experiment.
+    pub(crate) fn of_side(&self, side: &Side) -> Self {
+        Self {
+            headers: vec![(SIDE_HEADER, side.token.clone())],
+            ..self.clone()
         }
     }
 
@@ -186,10 +196,8 @@ impl Client {
 
     /// Sends a request and returns the response before its body has arrived.
     pub(super) async fn open(&self, request: Req) -> Result<http::Response<Incoming>, String> {
-        let request = match &self.token {
-            Some(token) => request.header("authorization", &format!("Bearer {token}")),
-            None => request,
-        };
+        let own = self.headers.iter();
+        let request = own.fold(request, |request, (name, value)| request.header(name, value));
         let mut outgoing = Request::new(Full::new(request.body));
         *outgoing.method_mut() = request.method;
         let uri = format!("http://{}{}", self.address, request.path);

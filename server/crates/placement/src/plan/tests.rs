@@ -222,6 +222,28 @@ fn replicas_need_a_dedicated_node() {
 }
 
 #[test]
+fn home_runs_no_handler_of_a_side() {
+    let node = |name: &str, handlers: &[&str]| NodeSpec {
+        name: name.parse().unwrap(),
+        handlers: handlers.iter().map(|name| name.parse().unwrap()).collect(),
+    };
+    let in_side = |nodes: Vec<NodeSpec>| Plan { nodes }.in_side(Some(SideId(7))).nodes;
+
+    assert_eq!(
+        in_side(vec![node("home", &["ad"]), node("mail@b", &["mail"])]),
+        [
+            node("home", &[]),
+            node("side-7.home", &["ad"]),
+            node("side-7.mail@b", &["mail"])
+        ]
+    );
+    assert_eq!(
+        in_side(vec![node("home", &[]), node("ad", &["ad"])]),
+        [node("home", &[]), node("side-7.ad", &["ad"])]
+    );
+}
+
+#[test]
 fn home_covers_for_nodes_that_are_down() {
     let shop = members(&["cart", "catalog", "email"]);
     let plan = plan(&with_replicas(apart(), &[("cart", 2)]), &shop).unwrap();
