@@ -4,6 +4,7 @@
 //! The package does not link wasmtime. Arguments and printing belong to the command line.
 //!
 //! To see how:
+//! - options become a run: `reports/experiment.rs`, then `experiments/measure.rs`.
 //! - a split that changes answers is found: `experiments/verify.rs`.
 //! - a running experiment is owned: `node/lease.rs`, then `api/src/experiments.rs` and `node/src/home/overlay.rs`.
 //! - a comparison chooses its rate and its end: `experiments/compare/planning.rs` and

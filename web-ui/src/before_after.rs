@@ -41,28 +41,21 @@ pub fn recent_changes(entries: &[LifecycleEvent], now_ms: u64) -> Vec<BeforeAfte
             .unwrap_or(0)
             .max(unix_ms.saturating_sub(RANGE_MS));
         let to = at(place.checked_sub(1)).unwrap_or(now_ms).min(unix_ms + RANGE_MS);
-
-        // The traces of a comparison are from other placements.
-        let switches = || {
-            entries
-                .iter()
-                .flat_map(|entry| &entry.placements)
-                .map(|placement| placement.unix_ms)
-        };
-        let from = switches().filter(|at| at < unix_ms).fold(from, u64::max);
-        let to = switches()
-            .filter(|at| *at > unix_ms + MOMENT_MS)
-            .fold(to, u64::min);
         BeforeAfter {
             unix_ms: *unix_ms,
             text: text.clone(),
-            before: format!("from={from}&to={unix_ms}"),
-            after: format!("from={unix_ms}&to={to}"),
+            before: search(from, *unix_ms),
+            after: search(*unix_ms, to),
         }
     };
     let changes = divided.iter().enumerate().map(change);
     // The first change has no earlier traces.
     changes.take(divided.len().saturating_sub(1)).collect()
+}
+
+/// Returns the search for a period. The sides of experiments have other placements, so it leaves them out.
+fn search(from_unix_ms: u64, to_unix_ms: u64) -> String {
+    format!("from={from_unix_ms}&to={to_unix_ms}&experiments=false")
 }
 
 #[cfg(test)]
@@ -107,14 +100,14 @@ mod tests {
                 (
                     80_000,
                     "cart serves another version",
-                    "from=50400&to=80000",
-                    "from=80000&to=100000"
+                    "from=50400&to=80000&experiments=false",
+                    "from=80000&to=100000&experiments=false"
                 ),
                 (
                     50_400,
                     "ad serves; apart",
-                    "from=10000&to=50400",
-                    "from=50400&to=80000"
+                    "from=10000&to=50400&experiments=false",
+                    "from=50400&to=80000&experiments=false"
                 ),
             ]
         );
@@ -127,11 +120,8 @@ mod tests {
             entry(5, EventKind::Placed, "together"),
         ];
         let found = recent_changes(&entries, 9 * RANGE_MS);
-        assert_eq!(found[0].before, format!("from={RANGE_MS}&to={}", 2 * RANGE_MS));
-        assert_eq!(
-            found[0].after,
-            format!("from={}&to={}", 2 * RANGE_MS, 3 * RANGE_MS)
-        );
+        assert_eq!(found[0].before, search(RANGE_MS, 2 * RANGE_MS));
+        assert_eq!(found[0].after, search(2 * RANGE_MS, 3 * RANGE_MS));
         assert_eq!(recent_changes(&entries[1..], 10), []);
         assert_eq!(recent_changes(&[], 10), []);
     }

@@ -31,6 +31,7 @@ pub mod format;
 pub mod global_search;
 pub mod headlines;
 pub mod heatmap;
+pub mod interval_axis;
 pub mod json_text;
 pub mod labs;
 pub mod learn;

@@ -233,7 +233,7 @@ fn click_hits_a_button_that_moves_at_the_last_moment() {
 }
 
 /// Scenario: a user compares two stored load tests and sends the address of the comparison to a colleague. Then the user
-/// opens the address of a deleted one.
+/// watches a running one, and opens the address of a deleted one.
 #[test]
 #[ignore = "needs browser"]
 fn compares_two_stored_load_tests() {
@@ -244,6 +244,7 @@ fn compares_two_stored_load_tests() {
         let mut page = chromium.open().await;
         page.goto(&home.url()).await;
         load_runs::compare(&mut page, &home.url()).await;
+        load_runs::follow_comparison(&mut page).await;
         let complaints = page.take_console_errors().await;
         assert!(complaints.is_empty(), "{}", complaints.join("\n"));
         // The browser reports the missing run as an error.

@@ -112,6 +112,26 @@ fn run_is_stored_shown_repeated_and_deleted() {
 }
 
 #[test]
+fn repetition_and_baseline_keep_the_options_of_their_run() {
+    let bench = Bench::start();
+    let load = [
+        "--rate=40",
+        "--duration=500ms",
+        "--warmup=0s",
+        "--arrivals=constant",
+    ];
+    let first = bench.measure(&[&load[..], &["--users=9", "--threshold=p50<1ns"]].concat(), 3);
+
+    let second = bench.measure(&["--baseline", "last"], 3);
+    assert_eq!(second["plan"], first["plan"]);
+
+    let third = bench.load(&["repeat", "2", "--json", "-"]).json();
+    assert_eq!(third["thresholds"][0]["threshold"], "p50<1ns");
+    assert_eq!(third["experiment"]["checks"]["baseline"], "1");
+    assert!(third["baseline"].is_object(), "{third}");
+}
+
+#[test]
 fn deleting_all_runs_keeps_other_files() {
     let folder = tempfile::tempdir().unwrap();
     let other = folder.path().join("1.json");

@@ -126,7 +126,12 @@ async fn read_other_reports(page: &mut Page, home: &Home) {
     page.select_option("[name='subject']", "scale").await;
     page.type_into("[name='scale']", "users").await;
     page.click("[data-action='start-load']").await;
+    let error = page.text(".load-form [role='alert']").await;
+    assert!(error.contains("`scale`: write HANDLER=N"), "{error}");
+
+    page.type_into("[name='scale']", "nobody=2").await;
+    page.click("[data-action='start-load']").await;
     let error = page.text("[data-load='failed'] .load-error").await;
-    assert!(error.contains("--scale"), "{error}");
+    assert!(error.contains("nobody"), "{error}");
     assert!(page.texts("iframe").await.is_empty());
 }

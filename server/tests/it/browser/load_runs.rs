@@ -1,4 +1,4 @@
-//! Comparison of two stored load tests, and the page of a deleted one.
+//! Comparison of two stored load tests, the progress of a running one, and the page of a deleted one.
 
 use std::fs;
 
@@ -8,6 +8,10 @@ use serde_json::json;
 use super::gallery::Gallery;
 use super::{cleave, report};
 use crate::support::{Home, Req};
+
+/// Answers the page's requests for the current load test with `window.shown`.
+const FAKE_TEST: &str = "(real => { window.fetch = (url, init) => String(url).endsWith('/load-tests')
+    ? Promise.resolve(Response.json({ test: window.shown })) : real(url, init) })(window.fetch.bind(window))";
 
 /// Stores two runs as `cleave load` does. The second has twice the latency. The API compares no others.
 pub(super) fn store_two(home: &Home) {
@@ -57,6 +61,41 @@ pub(super) async fn compare(page: &mut Page, url: &str) {
     assert_eq!(cells[..4], ["p50", "1.00 ms", "2.00 ms", "+1.00 ms"]);
     assert_eq!(cells.last().unwrap(), "regression");
     Gallery::new().take(page, "load-diff").await;
+}
+
+/// Follows a comparison whose interval narrows until it is stopped.
+pub(super) async fn follow_comparison(page: &mut Page) {
+    let running = |low: u64, high: u64| {
+        let estimate = json!({ "placement": "apart", "added_ns": 2_000_000, "interval_ns": [low, high] });
+        format!(
+            "window.shown = {}",
+            json!({ "state": "running", "estimates": [estimate] })
+        )
+    };
+    let has_bar = |left: u32, right: u32| {
+        format!(
+            "!!document.querySelector('[data-estimate] i[style*=\"left: {left}%\"][style*=\"right: {right}%\"]')"
+        )
+    };
+    page.evaluate(&running(0, 4_000_000)).await;
+    page.evaluate(FAKE_TEST).await;
+    cleave::visit(page, "load").await;
+    page.wait_until("the first interval", &has_bar(0, 0)).await;
+
+    page.evaluate(&running(1_000_000, 3_000_000)).await;
+    page.wait_until("a narrower interval", &has_bar(25, 25)).await;
+    let text = page.text("[data-estimate]").await;
+    assert!(text.contains("+2.00 ms (+1.00 ms to +3.00 ms)"), "{text}");
+    Gallery::new().take(page, "load-estimate").await;
+
+    page.evaluate("Object.assign(window.shown, { state: 'failed', is_stopped: true, error: 'stopped' })")
+        .await;
+    let heading = page.text("[data-load='failed'] h2").await;
+    assert!(
+        heading.eq_ignore_ascii_case("Stopped without a result"),
+        "{heading}"
+    );
+    assert!(page.texts("[data-estimate], .load-error").await.is_empty());
 }
 
 /// Opens the page of a run that is not stored. It shows the error as text.

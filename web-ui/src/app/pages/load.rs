@@ -1,5 +1,6 @@
 //! Load page: starts load tests, shows their progress, and lists, shows and compares stored runs.
 
+pub mod estimates;
 mod form;
 pub mod progress;
 pub mod repetition;

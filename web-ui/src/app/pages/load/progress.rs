@@ -7,6 +7,7 @@ use cleave_protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestSecond
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
+use super::estimates;
 use crate::app::api;
 use crate::app::components::activity::chart;
 use crate::app::components::prose;
@@ -123,15 +124,17 @@ pub fn stop_button() -> AnyView {
 /// Returns the card with the progress or the result, or nothing if no test was started.
 pub fn card(test: CurrentTest) -> AnyView {
     let shown = Memo::new(move |_| test.map(|test| test.state));
-    let ending = Memo::new(move |_| test.map(|test| (test.run, has_only_page(test), test.error.clone())));
+    let is_stopped = Memo::new(move |_| test.is_some_and(|test| test.is_stopped && !test.is_traffic));
+    let ending = Memo::new(move |_| test.map(|test| (test.run, has_only_page(test), failure(test))));
     (move || {
         let state = shown.get()?;
         let stop_button = (state == LoadTestState::Running).then(stop_button);
         Some(view! {
             <section class="card" aria-label="Current load test" data-load=format!("{state:?}").to_lowercase()>
-                <div class="card-head"><h2>{heading(state)}</h2>{stop_button}</div>
+                <div class="card-head"><h2>{move || heading(state, is_stopped.get())}</h2>{stop_button}</div>
                 {move || ending.get().map(outcome)}
                 {notices(test)}
+                {estimates::list(test)}
                 <p class="soft small" role="status">{move || test.map(phase)}</p>
                 <div class="activity-charts">{move || test.map(|test| charts(&test.seconds))}</div>
             </section>
@@ -151,8 +154,18 @@ pub fn notices(test: CurrentTest) -> AnyView {
     (move || notices.get().into_iter().flatten().map(paragraph).collect_view()).into_any()
 }
 
-fn heading(state: LoadTestState) -> &'static str {
+/// Returns the error of a test, unless it only says that the user has stopped it.
+fn failure(test: &LoadTest) -> Option<String> {
+    test.error
+        .clone()
+        .filter(|_| !test.is_stopped || test.run.is_some())
+}
+
+fn heading(state: LoadTestState, is_stopped: bool) -> &'static str {
     match state {
+        LoadTestState::Running if is_stopped => "Stopping …",
+        LoadTestState::Finished if is_stopped => "Stopped early",
+        LoadTestState::Failed if is_stopped => "Stopped without a result",
         LoadTestState::Running => "Running",
         LoadTestState::Finished => "Last test",
         LoadTestState::Failed => "The test failed",
@@ -167,6 +180,7 @@ pub fn phase(test: &LoadTest) -> String {
     });
     match (test.state, label) {
         _ if test.is_traffic => "Traffic from the map, without a report.".to_owned(),
+        (LoadTestState::Running, _) if test.is_stopped => "Waiting for the last responses …".to_owned(),
         (LoadTestState::Running, Some(label)) if !label.is_empty() => label,
         (LoadTestState::Running, _) if test.phase.is_empty() => "Starting …".to_owned(),
         (LoadTestState::Running, _) => test.phase.clone(),

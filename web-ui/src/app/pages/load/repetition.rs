@@ -1,10 +1,12 @@
 //! "Measure again": repeats the run of the open report, and then shows what has changed.
 
+use cleave_protocol::api::endpoints;
 use cleave_protocol::api::load_tests::LoadTestRequest;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use super::progress::{self, CurrentTest};
+use crate::app::api;
 use crate::app::live::live;
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
@@ -46,6 +48,7 @@ impl MeasureAgain {
                     progress::end_if(|test| test.is_traffic || test.run == Some(run)).await;
                     let request = LoadTestRequest {
                         repeat: Some(run),
+                        name: name_of(run).await,
                         ..LoadTestRequest::default()
                     };
                     let _ = started.try_set(Some(progress::start(test, &request).await));
@@ -73,4 +76,10 @@ impl MeasureAgain {
         }
         .into_any()
     }
+}
+
+/// Returns the name of a stored run. If the runs cannot be read, the repetition fails too and names the reason.
+async fn name_of(run: u32) -> Option<String> {
+    let runs = api::fetch(&endpoints::LOAD_RUNS).await.ok()?.items;
+    runs.into_iter().find(|stored| stored.id == run)?.name
 }

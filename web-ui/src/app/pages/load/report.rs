@@ -101,7 +101,7 @@ fn benefits_follow(test: CurrentTest) -> AnyView {
     view! {
         <section class="card" aria-label="Current load test" data-benefits="">
             <div class="card-head"><h2>"What the split brings follows"</h2>{progress::stop_button()}</div>
-            <p class="small">"The costs below are complete. Handlers are now killed and slowed down, so requests fail meanwhile. A deployment ends this part."</p>
+            <p class="small">"The costs below are complete. Handlers of the compared sides are now killed and slowed down. Other requests do not reach them. A deployment ends this part."</p>
             <p class="soft small" role="status">{move || test.map(progress::phase)}</p>
         </section>
     }

@@ -149,13 +149,16 @@ fn row(run: &LoadRun, selected: SelectedRuns) -> AnyView {
         view! { " " <span class="state bad" title=warning.text.clone()>{warning.kind.label()}</span> }
     };
     let verdict = run.warnings.iter().map(warning).collect_view();
+    let stopped = run
+        .interrupted
+        .then(|| view! { " " <span class="state soft">"stopped early"</span> });
     let is_selected = move || selected.with(|selected| selected.contains(&id));
     let choose = move |_| selected.update(|selected| toggle(selected, id));
     view! {
         <tr data-run=id.to_string()>
             <td class="choice"><input type="checkbox" data-choose="" aria-label=format!("Compare run {id}") prop:checked=is_selected on:change=choose /></td>
             <td class="num"><a class="row-link" data-row="" href=Route::Load(Some(id)).path()>{id}</a></td>
-            <td>{label}{verdict}</td>
+            <td>{label}{stopped}{verdict}</td>
             <td>{each(|placement| placement.name.clone())}</td>
             <td class="num">{format::rate(run.rate_per_s)}</td>
             <td class="num">{each(|placement| duration(placement.p50_ns))}</td>

@@ -18,6 +18,7 @@ use crate::app::components::prose;
 use crate::app::live::Live;
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
+use crate::app::pages::load::estimates;
 use crate::app::pages::load::progress::{self, CurrentTest, is_running};
 use crate::first_steps::{self, Question, is_traffic};
 use crate::headlines::sentence_case;
@@ -35,6 +36,8 @@ enum Measurement {
     Running(u64),
     /// Number of the stored run.
     Finished(u32),
+    /// The user has stopped it before it had a result.
+    Stopped,
     Failed(String),
 }
 
@@ -152,7 +155,7 @@ pub fn card(live: Live, traffic: Traffic) -> AnyView {
     });
     on_cleanup(move || live.pause(false));
     let state = move || match traffic.change.measurement.get() {
-        Measurement::Idle | Measurement::Failed(_) => "idle",
+        Measurement::Idle | Measurement::Stopped | Measurement::Failed(_) => "idle",
         Measurement::Choosing(_) => "choosing",
         Measurement::Requested | Measurement::Running(_) => "running",
         Measurement::Finished(_) => "finished",
@@ -264,6 +267,7 @@ impl Traffic {
                     (_, LoadTestState::Running | LoadTestState::Finished) => {
                         test.run.map(Measurement::Finished)
                     }
+                    (_, LoadTestState::Failed) if test.is_stopped => Some(Measurement::Stopped),
                     (_, LoadTestState::Failed) if test.needs_scenario => {
                         Some(Measurement::Choosing(test.error.as_deref().map(sentence_case)))
                     }
@@ -300,7 +304,8 @@ impl Traffic {
                 let text = view! {
                     <p class="small">{format!("Comparing {names}, with the map paused. ")}<span class="soft">{phase}</span></p>
                     {progress::notices(self.test)}
-                    <p class="small soft">"The report opens with the costs. The tests with faults follow, and take further time."</p>
+                    {estimates::list(self.test)}
+                    <p class="small soft">"Each side runs in processes of its own. The report opens with the costs, and the tests with faults follow."</p>
                 };
                 (text.into_any(), progress::stop_button())
             }
@@ -309,6 +314,10 @@ impl Traffic {
                     view! { <a class="btn small" href=Route::Load(Some(run)).path()>"Open the report"</a> };
                 let text = view! { <p class="small">{format!("Compared {names}.")}</p> };
                 (text.into_any(), link.into_any())
+            }
+            Measurement::Stopped => {
+                let text = view! { <p class="small">"Stopped without a result."</p> };
+                (text.into_any(), ().into_any())
             }
             Measurement::Failed(error) => {
                 let text =
