@@ -120,7 +120,7 @@ impl Experiment {
             ("--threshold", !self.checks.thresholds.is_empty()),
             ("--baseline", self.checks.baseline.is_some()),
         ];
-        options.split(' ').find(|option| given.contains(&(option, true)))
+        options.split(' ').find(|option| given.contains(&(*option, true)))
     }
 }
 
