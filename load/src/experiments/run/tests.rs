@@ -113,6 +113,7 @@ fn run_that_was_cut_short_meets_no_threshold() {
     (report.thresholds, report.interrupted) = (Vec::new(), true);
     check_thresholds(&mut report, &["p99<1h".parse().unwrap()]);
     assert_eq!(report.thresholds[0].found, "2.00 ms, but the run was cut short");
+    assert!(report.summary().title.starts_with("Stopped early. "));
     assert_eq!(report.exit_code(), 3);
 }
 

@@ -54,10 +54,14 @@ impl Report {
         let mut sentences = summary::sentences(self).into_iter();
         let warnings = self.warnings();
         let result = sentences.next().unwrap_or_default();
-        let (title, result) = match self.baseline.as_ref().and_then(RunDiff::headline) {
+        let (mut title, result) = match self.baseline.as_ref().and_then(RunDiff::headline) {
             Some(change) => (headline(change, &warnings), Some(result)),
             None => (headline(result, &warnings), None),
         };
+        if self.interrupted {
+            title.insert_str(0, "Stopped early. ");
+        }
+
         let changed = self.baseline.iter().map(|diff| diff.changed_modules.join(", "));
         let changed = changed
             .filter(|names| !names.is_empty())

@@ -53,9 +53,6 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
         let subject = subject(report, base, other) + &network(report, &other.name).unwrap_or_default();
         sentences.push(cost(report, comparison, &subject));
     }
-    if let Some(headline) = sentences.first_mut().filter(|_| report.interrupted) {
-        headline.insert_str(0, "Stopped early. ");
-    }
     for (comparison, (base, other)) in compared() {
         let ranked = answers::ranked(report, comparison);
         let operation = ranked.first();
