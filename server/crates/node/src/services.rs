@@ -32,6 +32,7 @@ pub(super) struct Services {
     pub(super) queued_edges: Arc<QueueEdge>,
     /// The callee of queued edges.
     queue_name: HandlerName,
+    blobs: Arc<BlobDispatch>,
     pub(super) websockets: Arc<WebsocketService>,
     pub(super) program_outputs: Arc<ProgramOutputs>,
     pub(super) settings: Arc<SettingsDispatch>,
@@ -51,7 +52,11 @@ impl Services {
         let recorder = || Arc::clone(&stores.recorder);
         let transactions = stores.queues.transactions().clone();
         let state = StateDispatch::new(stores.state.clone(), transactions, recorder());
-        let blobs = BlobDispatch::new(data.join("blobs"), config.blobs.max_bytes, recorder());
+        let blobs = Arc::new(BlobDispatch::new(
+            data.join("blobs"),
+            config.blobs.max_bytes,
+            recorder(),
+        ));
         let queue = QueueDispatch::new(stores.queues.clone(), recorder(), config.grants.clone());
         let queue = Arc::new(queue);
         let settings = Arc::new(settings);
@@ -59,7 +64,7 @@ impl Services {
         let program_outputs = Arc::new(ProgramOutputs::default());
         let services: Vec<(_, Dispatcher)> = vec![
             (builtin::state::INTERFACE, Arc::new(state)),
-            (blobs::INTERFACE, Arc::new(blobs)),
+            (blobs::INTERFACE, Arc::clone(&blobs) as _),
             (builtin::settings::INTERFACE, Arc::clone(&settings) as _),
             (builtin::queue::INTERFACE, Arc::clone(&queue) as _),
             (builtin::websocket::INTERFACE, Arc::clone(&websockets) as _),
@@ -78,6 +83,7 @@ impl Services {
             services,
             queued_edges: Arc::new(QueueEdge::new(stores.queues.clone(), recorder())),
             queue_name: HandlerName::queue(),
+            blobs,
             websockets,
             program_outputs,
             settings,
@@ -103,6 +109,7 @@ impl Services {
         let services = self.services.iter().map(|(name, shared)| {
             let service = match *name {
                 builtin::state::INTERFACE => Arc::clone(&state) as Dispatcher,
+                blobs::INTERFACE => Arc::new(self.blobs.with_recorder(recorder())) as Dispatcher,
                 builtin::queue::INTERFACE => Arc::clone(&queue) as Dispatcher,
                 builtin::settings::INTERFACE => Arc::clone(&settings) as Dispatcher,
                 builtin::websocket::INTERFACE => Arc::clone(&websockets) as Dispatcher,

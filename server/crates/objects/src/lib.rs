@@ -70,8 +70,10 @@ pub struct BlobDispatch {
     bytes_max: u64,
     recorder: Arc<Recorder>,
     /// The folders of the handlers that have used the store.
-    folders: Mutex<HashMap<HandlerName, Arc<OnceCell<Arc<Folder>>>>>,
+    folders: Arc<Mutex<HashMap<HandlerName, LazyFolder>>>,
 }
+
+type LazyFolder = Arc<OnceCell<Arc<Folder>>>;
 
 /// The reply to a request, with the content that follows it.
 type Served = (Result<Response, Error>, Option<BodyStream>);
@@ -83,7 +85,18 @@ impl BlobDispatch {
             path,
             bytes_max,
             recorder,
-            folders: Mutex::default(),
+            folders: Arc::default(),
+        }
+    }
+
+    /// Returns a dispatcher for the same objects whose spans go to another recorder.
+    #[must_use]
+    pub fn with_recorder(&self, recorder: Arc<Recorder>) -> Self {
+        Self {
+            path: self.path.clone(),
+            bytes_max: self.bytes_max,
+            recorder,
+            folders: Arc::clone(&self.folders),
         }
     }
 

@@ -4,6 +4,7 @@
 //! - A trace whose root does not end is decided after [`ROOT_WAIT_MAX`] without it.
 //! - If the buffer is full, the oldest traces are kept without a decision.
 //! - Nothing is buffered if the policy keeps all traces.
+//! - The traces of the sides of experiments are all kept, because their reports need the usual requests.
 
 pub(crate) mod policy;
 
@@ -14,6 +15,7 @@ use std::time::{Duration, Instant};
 use cleave_protocol::{Span, SpanStatus, TraceId};
 use rustc_hash::FxHashMap;
 
+use crate::ingest::sides::side_of;
 use crate::ingest::tail_sampling::policy::{Latencies, SlowThreshold, TailSamplingPolicy};
 use crate::store::block::StringIds;
 use crate::store::summary::SpanFacts;
@@ -78,6 +80,7 @@ impl TailSampler {
             match self.decided.get(&span.trace_id) {
                 // It was recorded for being a problem, and its root can follow much later.
                 _ if span.is_unsampled() => kept.push(span),
+                _ if side_of(&span).is_some() => kept.push(span),
                 Some(true) => kept.push(span),
                 Some(false) => self.sampled_out.spans += 1,
                 None => self.buffer_span(span, now),

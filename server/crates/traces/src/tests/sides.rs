@@ -76,3 +76,21 @@ async fn figures_of_the_operator_have_no_trace_of_a_side() {
     let found: Vec<u128> = exemplars.iter().map(|one| one.trace_id.0).collect();
     assert_eq!(found, [1]);
 }
+
+#[tokio::test]
+async fn tail_sampling_keeps_the_usual_traces_of_a_side() {
+    let retention = Retention {
+        age: Duration::MAX,
+        tail_sampling: TailSamplingPolicy {
+            errors: true,
+            slower_than: None,
+            sample_ppm: 0,
+        },
+        ..Retention::default()
+    };
+    let harness = Harness::with_retention(tempfile::tempdir().unwrap(), retention, Clock::system()).await;
+
+    harness.traces.of_side("a", false).ingest(request(2));
+    harness.store(request(1)).await;
+    assert_eq!(harness.list(TraceQuery::default()).await, [2]);
+}
