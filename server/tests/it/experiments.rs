@@ -3,6 +3,7 @@
 mod figures;
 mod real_client;
 mod routes;
+mod side_figures;
 mod sides;
 
 use std::process::Stdio;

@@ -1,0 +1,154 @@
+//! The figures of sides and those of the operator, with known numbers of requests to each.
+
+use cleave_protocol::api::edges::Edge;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::experiments::Side;
+use cleave_protocol::api::handlers::HandlerStats;
+use cleave_protocol::api::side_figures::{SideFigures, SideFiguresQuery};
+use cleave_protocol::{HandlerName, Transport};
+use http::Method;
+use serde_json::json;
+
+use super::TestLease;
+use crate::support::{Client, Home, Req, Visitor};
+
+const QUEUE: &str = "checkout.email";
+
+impl TestLease<'_> {
+    fn figures(&self, side: &Side) -> SideFigures {
+        let query = SideFiguresQuery {
+            side: side.name.clone(),
+            fresh: true,
+            memory: true,
+        };
+        self.renew();
+        self.home
+            .api
+            .fetch(&endpoints::SIDE_FIGURES.at(&self.id).query(&query))
+    }
+
+    /// Sends requests that each call `cart` once.
+    fn empty_carts(&self, ingress: &Client, count: usize, succeeds: bool) {
+        for _ in 0..count {
+            self.renew();
+            let response = ingress.send(Req::new(Method::POST, "/cart/empty"));
+            assert_eq!(response.status == 303, succeeds, "{response:?}");
+        }
+    }
+
+    fn order(&self, ingress: &Client) {
+        self.renew();
+        Visitor::new(ingress).buy_something();
+    }
+}
+
+/// Returns the calls and the failed calls from one handler to another.
+fn calls(edges: &[Edge], caller: &str, callee: &str) -> (u64, u64) {
+    let mut edges = edges.iter();
+    let edge = edges.find(|edge| edge.caller.as_str() == caller && edge.callee.as_str() == callee);
+    edge.map_or((0, 0), |edge| (edge.calls, edge.errors))
+}
+
+fn stats(figures: &SideFigures, handler: &str) -> HandlerStats {
+    figures.handlers[&HandlerName::parse(handler).unwrap()]
+}
+
+#[test]
+fn each_request_counts_only_for_its_side() {
+    let home = Home::shop().start();
+    let requests_before = home.api.fetch(&endpoints::STATUS).requests.unwrap();
+    let lease = TestLease::begin(&home);
+    let whole = lease.set_overlay(&json!({"side": "whole", "placement": {"mode": "together"}}));
+    let mut overlay = json!({"side": "cart apart", "placement": {"mode": "groups", "groups": [["cart"]]}});
+    let split = lease.set_overlay(&overlay);
+
+    lease.empty_carts(&home.ingress.of_side(&whole), 5, true);
+    lease.empty_carts(&home.ingress, 3, true);
+    lease.empty_carts(&home.ingress.of_side(&split), 7, true);
+    overlay["fault"] = json!({"handler": "cart", "fault": {"error_share": 1.0, "expires_in_ms": 3_600_000}});
+    lease.set_overlay(&overlay);
+    lease.empty_carts(&home.ingress.of_side(&split), 4, false);
+
+    // Nothing waits for the regular reports of the nodes.
+    for (side, (all, failed), processes) in [(&split, (11, 4), 2), (&whole, (5, 0), 1)] {
+        let figures = lease.figures(side);
+        assert_eq!(figures.requests, all);
+        assert_eq!(calls(&figures.edges, "frontend", "cart"), (all, failed));
+        assert_eq!(stats(&figures, "cart").errors, failed);
+        assert_eq!(figures.nodes.len(), 1 + processes);
+        for node in figures.nodes.iter().filter(|_| cfg!(target_os = "linux")) {
+            assert!(
+                node.cpu_seconds > Some(0.0) && node.memory_bytes > Some(0),
+                "{node:?}"
+            );
+            assert!(node.network_bytes_sent > 0, "{node:?}");
+        }
+    }
+
+    let placements = |filter: &str, value: &str| {
+        let traces = endpoints::TRACES.with("handler", "ingress").with(filter, value);
+        let mut listed = home.api.fetch(&traces).items;
+        listed.retain(|trace| trace.name == "POST /cart/empty");
+        listed
+            .into_iter()
+            .map(|trace| trace.placement)
+            .collect::<Vec<_>>()
+    };
+    lease.wait_until("the traces of all requests", || {
+        placements("side", "whole") == ["together"; 5]
+            && placements("side", "cart apart") == ["groups"; 11]
+            && placements("experiments", "false") == ["together"; 3]
+    });
+
+    assert_eq!(
+        home.api.fetch(&endpoints::STATUS).requests,
+        Some(requests_before + 3)
+    );
+    let edges = home.api.fetch(&endpoints::EDGES).items;
+    assert_eq!(calls(&edges, "frontend", "cart"), (3, 0));
+    assert!(
+        edges.iter().all(|edge| edge.transport == Transport::Direct),
+        "{edges:?}"
+    );
+    let cart = home.wait_serving("cart").stats;
+    assert_eq!((cart.calls, cart.errors), (3, 0));
+    assert_eq!(home.api.fetch(&endpoints::EDGE_COSTS).requests, 3);
+
+    let metrics = home.api.send(Req::get("/metrics")).text();
+    assert!(
+        metrics.contains("cleave_edge_calls_total") && !metrics.contains("side-"),
+        "{metrics}"
+    );
+}
+
+#[test]
+fn side_processes_its_own_messages_and_leaves_the_rest_to_the_operator() {
+    let home = Home::shop().start();
+    let delivered = |edges: &[Edge]| calls(edges, "queue", "email");
+    let lease = TestLease::begin(&home);
+    let mut overlay = json!({"placement": {"mode": "groups", "groups": [["email"]]}});
+    let side = lease.set_overlay(&overlay);
+    let of_side = home.ingress.of_side(&side);
+
+    for ingress in [&of_side, &home.ingress, &of_side] {
+        lease.order(ingress);
+    }
+    lease.wait_until("the messages of the side", || {
+        let figures = lease.figures(&side);
+        delivered(&figures.edges) == (2, 0) && figures.backlog.messages == 0
+    });
+
+    overlay["killed"] = json!("email");
+    lease.try_overlay(&overlay).expect::<Side>();
+    lease.order(&of_side);
+    lease.order(&home.ingress);
+    lease.wait_until("a backlog in the side alone", || {
+        let queue = home.api.fetch(&endpoints::QUEUE.at(QUEUE)).queue;
+        (queue.done, queue.ready + queue.leased) == (2, 0) && lease.figures(&side).backlog.messages == 1
+    });
+    assert_eq!(delivered(&home.api.fetch(&endpoints::EDGES).items), (2, 0));
+
+    lease.end();
+    let queue = home.wait_queue(QUEUE, |queue| queue.done == 3);
+    assert_eq!((queue.failed_attempts, queue.dead), (0, 0));
+}
