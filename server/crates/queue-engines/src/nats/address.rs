@@ -25,8 +25,6 @@ pub(super) struct Address {
     /// URLs of the servers without credentials.
     pub servers: Vec<String>,
     pub credentials: Credentials,
-    /// True if the URL asks for TLS for all servers.
-    pub is_encrypted: bool,
     /// True if the credentials must not go to the further servers that a cluster names.
     pub stays_on_loopback: bool,
     /// Prefix of streams and subjects, so that several installations can share a server.
@@ -98,7 +96,6 @@ impl Address {
         Ok(Self {
             servers,
             credentials,
-            is_encrypted: parts.iter().all(|part| part.is_encrypted),
             stays_on_loopback: has_credentials && is_local,
             name: address.name()?,
             replicas: address.setting("replicas").map(parse_replicas).transpose()?,
@@ -171,8 +168,7 @@ mod tests {
             list.servers,
             ["nats://localhost", "tls://[::1]:4223", "tls://three"]
         );
-        assert!(list.stays_on_loopback && !list.is_encrypted);
-        assert!(token.is_encrypted && !token.stays_on_loopback);
+        assert!(list.stays_on_loopback && !token.stays_on_loopback);
         assert!(
             matches!(&list.credentials, Credentials::Password { user, password } if user == "me" && password == "pw")
         );

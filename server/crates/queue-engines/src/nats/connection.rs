@@ -107,8 +107,6 @@ impl Connection {
                 PAUSES.pause_after(u32::try_from(tries).unwrap_or(u32::MAX), rand::random())
             })
             .request_timeout(Some(REQUEST_TIMEOUT))
-            // A cluster names its further servers without a scheme.
-            .require_tls(address.is_encrypted)
             .event_callback(move |event| {
                 reported.add(event);
                 std::future::ready(())
