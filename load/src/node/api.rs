@@ -97,13 +97,24 @@ impl Api {
         Ok(())
     }
 
-    /// Returns the node's secrets in a scenario. The node gets all of its text, so it must be the target.
+    /// Returns the node's secrets in a scenario. Fails if the node could name them, but does not.
     pub async fn secrets_in(&self, scenario: &Scenario, target: &str) -> anyhow::Result<Vec<String>> {
-        self.check_target(target).await?;
+        // The node gets all of the text, so it must be the target.
+        if self.check_target(target).await.is_err() {
+            return Ok(Vec::new());
+        }
+
         let search = SecretSearch {
             text: scenario.source.clone(),
         };
-        Ok(self.client.send(&endpoints::FIND_SECRETS, &search).await?.parts)
+        match self.client.send(&endpoints::FIND_SECRETS, &search).await {
+            Ok(found) => Ok(found.parts),
+            // Only an administrator may test guesses. To other users, the node is like any other server.
+            Err(cleave_client::Error::Refused(problem)) if matches!(problem.status, 401 | 403 | 404) => {
+                Ok(Vec::new())
+            }
+            Err(error) => Err(error).context("ask the node for its secrets, which no report may show"),
+        }
     }
 
     /// Returns requests that reach one of these handlers, or any handler if there are none.

@@ -115,19 +115,19 @@ impl Execution {
         Ok(())
     }
 
-    /// Keeps the secrets of the target's node out of all that the run shows and stores. Another server names none.
-    pub(super) async fn hide_secrets(&self, scenario: &mut Scenario) {
+    /// Keeps the secrets of the target's node out of paths and names, which a report shows, and out of the stored run.
+    pub(super) async fn hide_secrets(&self, scenario: &mut Scenario) -> Result<(), Error> {
         // The demo has no secrets, and `--once` needs no node and leaves no report.
         if self.is_demo() || self.experiment.kind == Kind::Once {
-            return;
+            return Ok(());
         }
         // The run reports a node that does not answer.
         let target = self.target().await.unwrap_or_default();
 
         let api = Api::new(&client::for_server(&self.server));
-        if let Ok(found) = api.secrets_in(scenario, &target).await {
-            hide_node_secrets(scenario, found);
-        }
+        let found = api.secrets_in(scenario, &target).await?;
+        hide_node_secrets(scenario, found);
+        Ok(())
     }
 
     /// Adds commands with other requests to an error that these would help. The web UI has a form for them.

@@ -98,7 +98,7 @@ impl Execution {
             Some(named) => named,
             None => self.default_requests().await?,
         };
-        self.hide_secrets(&mut requests.scenario).await;
+        self.hide_secrets(&mut requests.scenario).await?;
         self.check_baseline(&requests.scenario)?;
         self.experiment.check_scenario(&requests.scenario)?;
         // The names of sides are known only with the node.

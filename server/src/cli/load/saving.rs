@@ -50,7 +50,7 @@ impl FolderArgs {
     /// Reads a stored run, or a report that `--json` wrote.
     pub(super) fn find(&self, selector: &str) -> Result<Report, Error> {
         if is_file(selector) {
-            return read_text(selector, REPORT_BYTES_MAX)
+            let report = read_text(selector, REPORT_BYTES_MAX)
                 .map_err(|error| invalid!("{error}"))
                 .and_then(|json| Report::from_json(json.as_bytes()))
                 .map_err(
@@ -61,7 +61,11 @@ impl FolderArgs {
                         ),
                         None => failed!("cannot read `{selector}`: {reason}"),
                     },
-                );
+                )?;
+            return Ok(match self.store() {
+                Ok(store) => store.with_values(report),
+                Err(_) => report,
+            });
         }
         let store = self.store()?;
         Ok(store.read(store.find(selector)?)?)
