@@ -55,7 +55,12 @@ fn only_a_restored_backup_replaces_home_and_only_after_its_end() {
 
     home.interrupt();
     assert_refused(elsewhere().copy_of(&home), "would take its machines");
-    let mut restored = elsewhere().restored(&file, &[]).beside(&home).start();
+    // Only the former identity shows that `b` was not removed after the backup.
+    let alone = elsewhere().restored(&file, &[]).beside(&home).start();
+    assert_eq!(alone.api.list::<serde_json::Value>("/api/v1/machines").len(), 1);
+    drop(alone);
+    let confirmed = elsewhere().copy_of(&home).restored(&file, &["--force"]);
+    let mut restored = confirmed.beside(&home).start();
     machine.wait(&restored, "ready", is_ready);
     home.restart();
     machine.wait(&home, "lost", is_lost);

@@ -212,6 +212,16 @@ impl ClusterData {
         names
     }
 
+    /// Does the same for the machines of a backup, which then need a token to join again.
+    pub fn remove_unconfirmed(&mut self, replaced: &[Self]) -> Vec<MachineName> {
+        let is_unconfirmed = |_: &MachineName, machine: &mut MachineRecord| {
+            let mut known = replaced.iter().flat_map(|data| data.machines.values());
+            !known.any(|later| later.key_hash == machine.key_hash)
+        };
+        let removed = self.machines.extract_if(.., is_unconfirmed);
+        removed.map(|(name, _)| name).collect()
+    }
+
     fn note_withdrawn(&mut self, id: String) {
         if !self.withdrawn.contains(&id) {
             self.withdrawn.push(id);

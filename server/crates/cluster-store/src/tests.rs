@@ -233,4 +233,7 @@ fn backup_brings_back_nothing_that_was_withdrawn_after_it() {
     let mut restored = backup;
     restored.keep_revocations(&data);
     assert_eq!(restored.tokens[2].uses, Some(1));
+    assert_eq!(restored.remove_unconfirmed(&[data]), []);
+    assert_eq!(restored.remove_unconfirmed(&[]), names[1..]);
+    assert!(restored.machines.is_empty());
 }

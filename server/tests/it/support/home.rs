@@ -67,8 +67,8 @@ pub(crate) struct HomeBuilder {
     needs_slot: bool,
     /// True if handlers wait for machines that join later.
     needs_machines: bool,
-    /// Program and arguments that fill the data directory.
-    setup: Vec<String>,
+    /// The commands that fill the data directory.
+    setup: Vec<Vec<String>>,
 }
 
 /// Arguments and environment of the process.
@@ -486,18 +486,16 @@ impl HomeBuilder {
             "restore",
             backup.to_str().expect("a text"),
         ];
-        self.setup = command
-            .iter()
-            .chain(options)
-            .map(|word| (*word).to_owned())
-            .collect();
+        let words = command.iter().chain(options).map(|word| (*word).to_owned());
+        self.setup.push(words.collect());
         self
     }
 
     /// Copies the key, machines and tokens of another node into the data directory, as `cp` does.
     pub(crate) fn copy_of(mut self, original: &Home) -> Self {
         let identity = original.data().join("identity").display().to_string();
-        self.setup = ["cp", "-a", &identity, "data"].map(str::to_owned).into();
+        self.setup
+            .push(["cp", "-a", &identity, "data"].map(str::to_owned).into());
         self
     }
 
@@ -521,7 +519,7 @@ impl HomeBuilder {
         for (name, file) in self.handlers() {
             std::fs::copy(file, folder.join(format!("{name}.wasm"))).expect("the folder takes a file");
         }
-        if let Some((program, arguments)) = self.setup.split_first() {
+        for (program, arguments) in self.setup.iter().filter_map(|command| command.split_first()) {
             super::finish(
                 std::process::Command::new(program)
                     .args(arguments)

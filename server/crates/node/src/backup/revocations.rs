@@ -1,19 +1,19 @@
 //! Keeps a restore from bringing back tokens and machines that have lost their access since the backup.
 //!
-//! A token stays valid only if the replaced data confirms that. A machine stays unless that data has removed it, because a
-//! cluster that has lost its home node must find its machines again. Sessions of browsers end with the process.
+//! Each keeps its access only if the replaced data confirms that. Sessions of browsers end with the process.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use cleave_cluster_store::{ClusterData, ClusterStore};
 use cleave_common::clock::Clock;
+use cleave_protocol::MachineName;
 use tokio::runtime::Handle;
 
 use crate::cluster::cluster_document;
 
-/// Applies the revocations of `former` data directories to an unpacked backup. Returns warnings for the access that these
-/// cannot confirm.
+/// Applies the revocations of `former` data directories to an unpacked backup. Returns warnings for the access that has
+/// ended because these cannot confirm it.
 pub(super) fn keep(former: &[PathBuf], unpacked: &Path) -> Result<Vec<String>> {
     Handle::current().block_on(async {
         // No node starts with a damaged document, so that gives nobody access.
@@ -27,7 +27,8 @@ pub(super) fn keep(former: &[PathBuf], unpacked: &Path) -> Result<Vec<String>> {
             .iter()
             .for_each(|replaced| data.keep_revocations(replaced));
         let revoked = data.revoke_unconfirmed(&replaced, Clock::system().now_ms());
-        let warnings = [tokens_warning(&revoked), machines_warning(&data, &replaced)];
+        let removed = data.remove_unconfirmed(&replaced);
+        let warnings = [tokens_warning(&revoked), machines_warning(&removed)];
 
         if data != *restored.data() {
             let change = |stored: &mut ClusterData| {
@@ -62,19 +63,13 @@ fn tokens_warning(revoked: &[String]) -> Option<String> {
     })
 }
 
-fn machines_warning(restored: &ClusterData, replaced: &[ClusterData]) -> Option<String> {
-    let unconfirmed: Vec<&str> = restored
-        .machines
-        .keys()
-        .filter(|name| !replaced.iter().any(|data| data.machines.contains_key(*name)))
-        .map(|name| name.as_str())
-        .collect();
-
-    (!unconfirmed.is_empty()).then(|| {
+fn machines_warning(removed: &[MachineName]) -> Option<String> {
+    let names = Vec::from_iter(removed.iter().map(MachineName::as_str));
+    (!names.is_empty()).then(|| {
         format!(
-            "the data directory cannot tell whether these machines were removed after the backup: `{}`; remove such a \
-             machine again with `cleave machine rm`",
-            unconfirmed.join("`, `")
+            "these machines must join again, because the data directory cannot tell whether they were removed after the \
+             backup: `{}`; give each a token from `cleave machine token create`",
+            names.join("`, `")
         )
     })
 }

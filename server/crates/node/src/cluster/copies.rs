@@ -90,7 +90,9 @@ pub(super) async fn check_home(
     directory: Directory,
     authority: &CertificateAuthority,
 ) -> anyhow::Result<()> {
-    let Some(last) = data.home.as_ref().filter(|_| !data.machines.is_empty()) else {
+    // A restore can have removed the machines.
+    let may_have_machines = !data.machines.is_empty() || directory == Directory::Unknown;
+    let Some(last) = data.home.as_ref().filter(|_| may_have_machines) else {
         return Ok(());
     };
     // Among home nodes with the same database, its lease decides.
