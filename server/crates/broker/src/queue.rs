@@ -70,7 +70,7 @@ pub use engine_address::EngineAddress;
 pub use engines::OpenError;
 pub use import::{has_data, import_state};
 pub use listing::{HandlerProblem, QueueListing};
-pub use moves::{MoveError, StoredMove, stored_moves};
+pub use moves::{MoveError, StoredMove, mark_restored, stored_moves};
 pub use propagation::BAGGAGE_HEADER;
 pub use receiver::Receiver;
 pub use schedule::{Destination, Schedule, ScheduleRunner, parse_cron, parse_time_zone};

@@ -83,8 +83,6 @@ pub struct StoredMove {
     pub from: EngineAddress,
     pub to: EngineAddress,
     pub is_complete: bool,
-    /// Distinguishes moves between the same engines.
-    batch_id: u64,
 }
 
 /// Reads the moves of a data directory, whose node may be running.
@@ -93,10 +91,25 @@ pub fn stored_moves(data: &Path) -> std::result::Result<BTreeMap<QueueName, Stor
         from: record.from,
         to: record.to,
         is_complete: record.is_complete,
-        batch_id: record.id,
     };
     let records = MOVES.read(data)?.unwrap_or_default().into_iter();
     Ok(records.map(|(queue, record)| (queue, to_move(record))).collect())
+}
+
+/// Notes in an unpacked backup that its moves may have gone on since.
+pub fn mark_restored(unpacked: &Path) -> std::result::Result<(), OpenError> {
+    // No node starts with a damaged file.
+    let Ok(Some(mut records)) = MOVES.read(unpacked) else {
+        return Ok(());
+    };
+
+    for record in records.values_mut() {
+        record.is_restored = record.sending.as_ref().is_some_and(|ids| !ids.is_empty());
+    }
+    if records.values().any(|record| record.is_restored) {
+        MOVES.write(unpacked, &records)?;
+    }
+    Ok(())
 }
 
 impl Queues {

@@ -9,6 +9,7 @@ use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use cleave_broker::queue::mark_restored;
 use cleave_common::atomic_file;
 use cleave_os::system;
 use cleave_sqlite::Snapshot;
@@ -112,6 +113,7 @@ fn restore_locked(
     if !is_copy {
         warnings.extend(queue_moves::warnings(data, &unpacked.0));
     }
+    mark_restored(&unpacked.0)?;
     keep_later_migrations(data, &unpacked.0);
     progress.begin("writing to the disk", 0);
     give_to_owner(data, &unpacked.0).context("cannot give the files to the owner of the data directory")?;

@@ -190,6 +190,7 @@ impl Copier {
         self.update_record(|record| {
             record.batch.clear();
             record.sending = Some(Vec::new());
+            record.is_restored = false;
         })
         .await
     }
@@ -212,14 +213,24 @@ impl Copier {
 
     /// Returns the originals that may have a copy which is not in the record.
     pub(super) async fn uncertain(&self, record: &MoveRecord) -> Result<Vec<MessageId>> {
-        if let Some(sending) = &record.sending {
+        let source = self.engine(record.sides.originals);
+        let Some(sending) = &record.sending else {
+            // An earlier version was copying the oldest messages, except for those that had to wait.
+            return source
+                .call(|engine| engine.ids_after(&self.queue, 0, 2 * BATCH_MAX))
+                .await;
+        };
+        if !record.is_restored {
             return Ok(sending.clone());
         }
-        // An earlier version was copying the oldest messages, except for those that had to wait.
-        let source = self.engine(record.sides.originals);
-        source
-            .call(|engine| engine.ids_after(&self.queue, 0, 2 * BATCH_MAX))
-            .await
+
+        // No server goes back to the time of a backup. A copy whose original is gone is the message itself.
+        let mut existing = Vec::new();
+        for &id in sending {
+            let original = source.call(|engine| engine.message(&self.queue, id)).await?;
+            existing.extend(original.map(|_| id));
+        }
+        Ok(existing)
     }
 
     /// Sends an empty probe with the dedupe key of each uncertain copy. Returns the ids of the copies, or else of the probes.

@@ -57,6 +57,9 @@ pub(in crate::queue) struct MoveRecord {
     pub batch: Vec<CopiedMessage>,
     /// Originals that may have a copy which is not in `batch`. Earlier versions did not record them.
     pub sending: Option<Vec<MessageId>>,
+    /// True if `sending` is from a backup, so that its batch may have ended since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restored: bool,
     #[serde(default)]
     pub sides: BatchSides,
     #[serde(default)]
@@ -76,6 +79,7 @@ impl MoveRecord {
             is_complete: false,
             batch: Vec::new(),
             sending: Some(Vec::new()),
+            is_restored: false,
             sides: BatchSides::default(),
             sections: Sections::default(),
         }

@@ -324,6 +324,30 @@ async fn unrecorded_copies_of_earlier_versions_are_not_doubled() {
 }
 
 #[tokio::test]
+async fn restored_record_of_a_batch_that_has_ended_deletes_no_message() {
+    let mut test = MoveHarness::new().await;
+    for body in ["a", "b"] {
+        test.send(body, |_| {}).await;
+    }
+    let source = test.source.engine().unwrap();
+    let originals = source.ids_after(&queue(), 0, 2).await.unwrap();
+    test.copier().await.run().await.unwrap();
+
+    // A backup has read the record while the batch was sent.
+    let rewind = |records: &mut BTreeMap<QueueName, MoveRecord>| {
+        let record = records.get_mut(&queue()).unwrap();
+        record.sending = Some(originals);
+        record.is_complete = false;
+    };
+    test.records.update(rewind).await.unwrap();
+    mark_restored(test.folder.path()).unwrap();
+    test.records = Arc::new(MoveFile::read(&test.folder.path().join("queue.db")).unwrap());
+
+    test.copier().await.run().await.unwrap();
+    check_delivery(&test, 2).await;
+}
+
+#[tokio::test]
 async fn messages_wait_for_running_attempt_with_their_key() {
     let test = MoveHarness::new().await;
     let keyed = |message: &mut NewMessage| message.order_key = Some("anna".into());
