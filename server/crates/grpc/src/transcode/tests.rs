@@ -5,7 +5,8 @@ pub(crate) mod random_types;
 use cleave_call::wit_interface::Type;
 use cleave_common::test_seed;
 use prost::Message as _;
-use prost_reflect::{DynamicMessage, MessageDescriptor};
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use prost_reflect::{DynamicMessage, Kind, MessageDescriptor};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
@@ -82,20 +83,52 @@ fn random_types_convert_like_prost_reflect() {
 /// An integer that is too large for its field has no such form: `prost-reflect` cuts it.
 fn agrees(binding: &Binding, descriptor: &MessageDescriptor, message: &[u8], seed: u64) -> bool {
     let own = binding.decode_request(message);
+    let Ok(parsed) = DynamicMessage::decode(descriptor.clone(), message) else {
+        return false;
+    };
     if own.as_ref().is_err_and(|error| error.reason == OTHER_TYPE) {
+        assert!(has_cut_integer(descriptor, message), "seed {seed}: {message:?}");
         return false;
     }
 
     let own = own.ok();
-    let Ok(parsed) = DynamicMessage::decode(descriptor.clone(), message) else {
-        return false;
-    };
     assert_eq!(
         own,
         binding.decode_request(&parsed.encode_to_vec()).ok(),
         "seed {seed}: {message:?}"
     );
     own.is_some()
+}
+
+/// Returns true if a message that `prost-reflect` accepts has an integer with more bits than its field.
+fn has_cut_integer(descriptor: &MessageDescriptor, mut message: &[u8]) -> bool {
+    while !message.is_empty() {
+        let (number, wire_type) = decode_key(&mut message).unwrap();
+        let mut value = message;
+        skip_field(wire_type, number, &mut message, DecodeContext::default()).unwrap();
+        value = &value[..value.len() - message.len()];
+        if wire_type == WireType::LengthDelimited {
+            decode_varint(&mut value).unwrap();
+        }
+
+        let field = descriptor.get_field(number);
+        if field.is_some_and(|field| is_cut(&field.kind(), value)) {
+            return true;
+        }
+    }
+    false
+}
+
+/// `value` has a message, one number, or packed ones.
+fn is_cut(kind: &Kind, mut value: &[u8]) -> bool {
+    let fits: fn(u64) -> bool = match kind {
+        Kind::Message(inner) => return has_cut_integer(inner, value),
+        Kind::Bool => |bits| bits <= 1,
+        Kind::Int32 | Kind::Enum(_) => |bits| i32::try_from(bits.cast_signed()).is_ok(),
+        Kind::Uint32 | Kind::Sint32 => |bits| u32::try_from(bits).is_ok(),
+        _ => return false,
+    };
+    std::iter::from_fn(|| decode_varint(&mut value).ok()).any(|bits| !fits(bits))
 }
 
 fn damage(random: &mut ChaCha8Rng, message: &[u8]) -> Vec<u8> {
