@@ -9,8 +9,15 @@ const escaped = (/** @type {string} */ quote) => String.raw`${quote}(?:[^${quote
 // The first group is a quoted name, which stays.
 const STANDARD = new RegExp(String.raw`("[^"]*"|\x60.*?\x60)|\bE${escaped("'")}|'(?:[^']|'')*'?|(\$(?!\d)\w*\$)[^]*?\2|${COMMON}`, "gi");
 const MYSQL = new RegExp(String.raw`(\x60.*?\x60)|${escaped("'")}|${escaped('"')}|#.*|${COMMON}`, "gi");
-// Where a value stands, SQLite takes a name in double quotes for a text.
-const SQLITE_VALUES = /(?:[=<>]|\bLIKE)\s*"[^"]*"(?!\.)|\b(?:VALUES|IN)\s*(?:\((?!\s*SELECT)(?:"[^"]*"|[^()"])*\)[\s,]*)+/gi;
+const SQLITE_TOKEN = /"[^"]*"?|`[^`]*`|\w+|\S/g;
+// What follows these in SQLite is a name, and never a text.
+const BEFORE_NAME = new Set([".", "AS", "JOIN", "WITH", "RECURSIVE", "TABLE", "EXISTS"]);
+// The words that begin a clause of names, and what stands before them then.
+const BEFORE_CLAUSE = new Map([
+  ["INTO", ["INSERT", "REPLACE", "IGNORE", "ABORT", "FAIL", "ROLLBACK"]],
+  ["UPDATE", ["", ";", ")"]],
+]);
+const OTHER_CLAUSES = new Set(["SELECT", "VALUES", "WHERE", "BY", "LIMIT", "RETURNING", "WITH", ";"]);
 // For `findOrCreate` in Postgres, Sequelize puts its INSERT into a temporary function, whose body would count as a value.
 const IN_FUNCTION = /^CREATE OR REPLACE FUNCTION pg_temp\.[^$]*\$\w+\$ BEGIN (INSERT [^]*) INTO response; EXCEPTION /;
 const TABLES = /\b(?:from|join|into|update|using)[\s(]+((?:[\w."`]+(?:\s+as)?(?:\s+[\w"`]+)?\s*,\s*)*[\w."`]+)/g;
@@ -54,13 +61,45 @@ function ownersIn(text) {
   return [...new Set(tables.flatMap((table) => OWNERS.get(table) ?? []))];
 }
 
+// Returns the tokens that stand where SQLite takes no text. Elsewhere, a word in double quotes can be one.
+/** @param {string[]} tokens */
+function certainNames(tokens) {
+  const names = new Set();
+  // The clauses around each open parenthesis.
+  const outer = [];
+  let clause = "";
+  for (const [at, token] of tokens.entries()) {
+    const before = tokens[at - 1] ?? "";
+    const beginsItem = before === "JOIN" || (["FROM", "SET"].includes(clause) && [clause, ",", "("].includes(before));
+    if (beginsItem || BEFORE_CLAUSE.has(clause) || BEFORE_NAME.has(before) || tokens[at + 1] === ".") names.add(token);
+
+    if (token === "(") {
+      outer.push(clause);
+      if (clause !== "INTO" && !(clause === "FROM" && beginsItem)) clause = "";
+    } else if (token === ")") {
+      clause = outer.pop() ?? "";
+    } else if (OTHER_CLAUSES.has(token) || (before === "DISTINCT" && token === "FROM")) {
+      clause = "";
+    } else if (["FROM", "SET"].includes(token) || BEFORE_CLAUSE.get(token)?.includes(before)) {
+      clause = token;
+    }
+  }
+  return names;
+}
+
+/** @param {string} text */
+function withoutQuotedValues(text) {
+  const names = certainNames(text.toUpperCase().match(SQLITE_TOKEN) ?? []);
+  return text.replace(SQLITE_TOKEN, (word) => (word[0] !== '"' || names.has(word.toUpperCase()) ? word : "?"));
+}
+
 // A text that is cut off inside of a value might show it, so long ones are scrubbed whole.
 /** @param {string} system @param {string} sql */
 function read(system, sql) {
-  const text = (IN_FUNCTION.exec(sql)?.[1] ?? sql)
+  const scrubbed = (IN_FUNCTION.exec(sql)?.[1] ?? sql)
     .replace(system === "mysql" ? MYSQL : STANDARD, (match, name) => name ?? (/^[-/#]/.test(match) ? " " : "?"))
-    .replace(SQLITE_VALUES, (values) => (system === "sqlite" ? values.replace(/"[^"]*"/g, "?") : values))
     .trim();
+  const text = system === "sqlite" && scrubbed.includes('"') ? withoutQuotedValues(scrubbed) : scrubbed;
 
   const id = text.length > MAX_INLINE && report(system, text);
   // A name that is cut off would look like another table.

@@ -22,6 +22,16 @@ test("a call into another file is a span until its promise settles", () => {
   assert.deepEqual(reports("program"), [process.execPath]);
 });
 
+test("a word in double quotes stays only where SQLite takes no text", () => {
+  const statements = fixture("quoted-words.txt").trim().split("\n");
+  const main = `const { describe } = require(${JSON.stringify(`${TRACER}/sql.cjs`)});
+    for (const statement of ${JSON.stringify(statements)}) console.log(describe("sqlite", statement).attributes);`;
+  const described = record({ "main.js": main }, ["main.js"]).stdout.trim().split("\n");
+  for (const [index, statement] of statements.entries()) {
+    assert.ok(described[index].includes(JSON.stringify(statement.replaceAll('"secret"', "?"))), described[index]);
+  }
+});
+
 test("every form of a function is seen", () => {
   const { spans, stdout } = record({
     "a/index.js": fixture("forms.cjs"),

@@ -3,6 +3,7 @@
 import sys
 import textwrap
 import unittest
+from pathlib import Path
 
 from harness import PRELUDE, TracerTest, calls
 
@@ -288,6 +289,16 @@ class PythonTest(TracerTest):
         self.assertIn("SELECT ?, ?, ?, ?, ?, ?, ?", result.stdout)
         self.assertIn("SELECT `a1`, ?, ?", result.stdout)
         self.assertNotIn("secret", result.stdout)
+
+    def test_word_in_double_quotes_stays_only_where_sqlite_takes_no_text(self):
+        statements = (Path(__file__).parent / "fixtures/quoted-words.txt").read_text()
+        script = f"""
+            from _cleave_record.sql import without_values
+            for statement in {statements.splitlines()!r}:
+                print(without_values("sqlite", statement))
+            """
+        result = self.run_python("-c", textwrap.dedent(script))
+        self.assertEqual(result.stdout, statements.replace('"secret"', "?"))
 
     def test_a_test_is_an_operation_unless_it_makes_a_request(self):
         operations = self.record(

@@ -14,13 +14,8 @@ const SUMMARY_BYTES_MAX: usize = 255;
 /// Maximum length of an operation. A longer first word is none.
 const OPERATION_BYTES_MAX: usize = 16;
 
-/// What stands between a column and a value. SQLite takes a word in double quotes for a text if no column has that name.
-const OPERATORS: [&str; 11] = [
-    "=", "<", ">", "!", "IS", "IN", "NOT", "LIKE", "GLOB", "MATCH", "BETWEEN",
-];
-/// Further words after which there are values, and those after which there are names.
-const BEFORE_VALUES: [&str; 4] = ["VALUES", "THEN", "ELSE", "|"];
-const BEFORE_NAMES: [&str; 8] = ["SELECT", "AS", "FROM", "JOIN", "BY", "RETURNING", "CONFLICT", ";"];
+/// What ends the assignments of an `UPDATE`.
+const AFTER_ASSIGNMENTS: [&str; 6] = ["FROM", "WHERE", "RETURNING", "ORDER", "LIMIT", ";"];
 /// What ends the table and the columns of an `INSERT`.
 const AFTER_TARGET: [&str; 5] = [")", "VALUES", "SELECT", "WITH", ";"];
 
@@ -87,15 +82,24 @@ fn double_quoted(token: &Token<'_>) -> Option<String> {
     name.map(str::to_ascii_lowercase)
 }
 
-/// Returns the words in double quotes that stand where SQLite takes none for a value.
+/// Returns the words in double quotes that stand where SQLite takes none for a value. Elsewhere it does, if no column has
+/// that name.
 fn certain_names(tokens: &[Token<'_>]) -> HashSet<String> {
     let mut names = HashSet::new();
     let mut is_in_target = false;
+    let mut is_in_assignments = false;
+    let mut depth = 0;
     for (at, token) in tokens.iter().enumerate() {
+        depth += i32::from(token.is("(")) - i32::from(token.is(")"));
         is_in_target = token.is("INTO") || (is_in_target && !token.is_any(&AFTER_TARGET));
-        let follows_mark = at > 0 && tokens[at - 1].is_any(&[".", "AS", "WITH"]);
+        if depth == 0 {
+            is_in_assignments = token.is("SET") || (is_in_assignments && !token.is_any(&AFTER_ASSIGNMENTS));
+        }
+
+        let follows = |words: &[&str]| at > 0 && tokens[at - 1].is_any(words);
+        let is_assigned = is_in_assignments && depth == 0 && follows(&["SET", ","]);
         let is_qualifier = tokens.get(at + 1).is_some_and(|next| next.is("."));
-        if is_in_target || follows_mark || is_qualifier {
+        if is_in_target || is_assigned || is_qualifier || follows(&[".", "AS", "WITH"]) {
             names.extend(double_quoted(token));
         }
     }
@@ -105,17 +109,9 @@ fn certain_names(tokens: &[Token<'_>]) -> HashSet<String> {
 fn without_values(tokens: &[Token<'_>], system: System, is_name: &dyn Fn(&str) -> bool) -> String {
     let mut text = String::new();
     let mut end = 0;
-    let mut expects_value = false;
-    for (at, token) in tokens.iter().enumerate() {
-        let is_column = || {
-            let next = tokens.get(at + 1);
-            text.ends_with('.') || next.is_some_and(|next| next.is(".") || next.is_any(&OPERATORS))
-        };
-        let may_be_text = |word: String| (expects_value && !is_column()) || !is_name(&word);
+    for token in tokens {
         let is_value = token.kind == Kind::Literal
-            || (system == System::Sqlite && double_quoted(token).is_some_and(may_be_text));
-        expects_value |= token.is_any(&OPERATORS) || token.is_any(&BEFORE_VALUES);
-        expects_value &= !token.is_any(&BEFORE_NAMES);
+            || (system == System::Sqlite && double_quoted(token).is_some_and(|word| !is_name(&word)));
         let shown = if is_value { "?" } else { token.text };
         if token.start > end && !text.is_empty() {
             text.push(' ');

@@ -171,9 +171,10 @@ impl Statement {
         self.text.len() as u64
     }
 
-    /// Describes a statement of an unknown database. Only its place tells whether a word in double quotes is a value.
+    /// Describes a statement of an unknown database. A word in double quotes stays only if the statement shows that it
+    /// is a name.
     pub fn describe(&self) -> Description {
-        self.describe_with(&|_| true)
+        self.describe_with(&|_| false)
     }
 
     /// Returns what may be stored about the statement. Where SQLite can take a word in double quotes for a value, it stays

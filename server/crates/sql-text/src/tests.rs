@@ -34,7 +34,12 @@ fn text_has_no_values() {
         (
             Sqlite,
             r#"SELECT "a" FROM "t" WHERE "b" BETWEEN "hunter2" AND "hunter3" AND "c" IS NULL ORDER BY "d""#,
-            r#"SELECT "a" FROM "t" WHERE "b" BETWEEN ? AND ? AND "c" IS NULL ORDER BY "d""#,
+            r#"SELECT ? FROM "t" WHERE ? BETWEEN ? AND ? AND ? IS NULL ORDER BY ?"#,
+        ),
+        (
+            Sqlite,
+            r#"UPDATE t SET "a" = f(1, "hunter2"), "b" = 2 WHERE "hunter2" = "a" RETURNING 1, "hunter2""#,
+            r#"UPDATE t SET "a" = f(?, ?), "b" = ? WHERE ? = "a" RETURNING ?, ?"#,
         ),
         (Postgres, "SELECT 'hunter2", "SELECT ?"),
     ] {

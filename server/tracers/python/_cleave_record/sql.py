@@ -24,11 +24,16 @@ ESCAPED = r"'(?:[^'\\]|\\.?|'')*'?"
 COMMON = r"--[^\n]*|/\*.*?(?:\*/|\Z)|%s|%\(\w+\)s|(?<![\w$])\$?\.?\d(?:[eE][-+]|[\w.])*"
 STANDARD = rf"""("[^"]*")|\b[eE]{ESCAPED}|'(?:[^']|'')*'?|(?<!\w)\$((?!\d)\w*)\$.*?(?:\$\2\$|\Z)|{COMMON}"""
 MYSQL = rf"""(`[^`]*`)|{ESCAPED}|"(?:[^"\\]|\\.?|"")*"?|#[^\n]*|{COMMON}"""
-# Where a value stands, SQLite takes a name in double quotes for a text.
-SQLITE_VALUES = (
-    r"""(?i)(?:[=<>]|\bLIKE)\s*"[^"]*"(?!\.)|"""
-    r"""\b(?:VALUES|IN)\s*(?:\((?!\s*SELECT)(?:"[^"]*"|[^()"])*\)[\s,]*)+"""
-)
+
+SQLITE_TOKEN = re.compile(r'"[^"]*"?|`[^`]*`|\w+|\S')
+# What follows these in SQLite is a name, and never a text.
+BEFORE_NAME = {".", "AS", "JOIN", "WITH", "RECURSIVE", "TABLE", "EXISTS"}
+# The words that begin a clause of names, and what stands before them then.
+BEFORE_CLAUSE = {
+    "INTO": {"INSERT", "REPLACE", "IGNORE", "ABORT", "FAIL", "ROLLBACK"},
+    "UPDATE": {"", ";", ")"},
+}
+OTHER_CLAUSES = {"SELECT", "VALUES", "WHERE", "BY", "LIMIT", "RETURNING", "WITH", ";"}
 
 
 class Description(NamedTuple):
@@ -42,13 +47,36 @@ reported: set[str] = set()
 reported_characters = 0
 
 
+def certain_names(tokens: list[str]) -> set[str]:
+    """Return the tokens that stand where SQLite takes no text. Elsewhere, a word in double quotes can be one."""
+    names = set()
+    # The clause at each depth of parentheses.
+    clauses = [""]
+    for before, token, after in zip(["", *tokens], tokens, [*tokens[1:], ""]):
+        clause = clauses[-1]
+        begins_item = before == "JOIN" or (clause in ("FROM", "SET") and before in (clause, ",", "("))
+        if begins_item or clause in BEFORE_CLAUSE or before in BEFORE_NAME or after == ".":
+            names.add(token)
+
+        if token == "(":
+            clauses.append(clause if clause == "INTO" or (clause == "FROM" and begins_item) else "")
+        elif token == ")" and len(clauses) > 1:
+            clauses.pop()
+        elif token in OTHER_CLAUSES or (before, token) == ("DISTINCT", "FROM"):
+            clauses[-1] = ""
+        elif token in ("FROM", "SET") or before in BEFORE_CLAUSE.get(token, ()):
+            clauses[-1] = token
+    return names
+
+
 def without_values(system: str, text: str) -> str:
     def replace(match: re.Match[str]) -> str:
         return match[1] or (" " if match[0][0] in "-/#" else "?")
 
     text = re.sub(MYSQL if system == "mysql" else STANDARD, replace, text, flags=re.DOTALL).strip()
-    if system == "sqlite":
-        text = re.sub(SQLITE_VALUES, lambda values: re.sub('"[^"]*"', "?", values[0]), text)
+    if system == "sqlite" and '"' in text:
+        names = certain_names([token.upper() for token in SQLITE_TOKEN.findall(text)])
+        text = SQLITE_TOKEN.sub(lambda word: word[0] if word[0][0] != '"' or word[0].upper() in names else "?", text)
     return text
 
 
