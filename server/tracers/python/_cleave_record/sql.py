@@ -52,7 +52,9 @@ def certain_names(tokens: list[str]) -> set[str]:
     names = set()
     # The clause at each depth of parentheses.
     clauses = [""]
-    for before, token, after in zip(["", *tokens], tokens, [*tokens[1:], ""]):
+    padded = ["", *tokens, ""]
+    for at in range(len(tokens)):
+        before, token, after = padded[at : at + 3]
         clause = clauses[-1]
         begins_item = before == "JOIN" or (clause in ("FROM", "SET") and before in (clause, ",", "("))
         if begins_item or clause in BEFORE_CLAUSE or before in BEFORE_NAME or after == ".":
