@@ -13,6 +13,7 @@ use cleave_common::statistics::{
     Difference, Estimate, OBSERVATIONS_MIN, Series, Test, Verdict, mean, standard_deviation,
 };
 use cleave_load_generator::open_loop::PARTS;
+use cleave_load_model::secrets::is_original;
 use cleave_protocol::api::load_tests::LoadWarningKind;
 use cleave_protocol::{HandlerName, InvalidInput, invalid};
 use cleave_report::format;
@@ -209,10 +210,14 @@ fn other_delay(baseline: &Baseline, run: &Report) -> Option<String> {
 
 /// Says if a scenario of the same name has other steps or values, so that no module gets the credit for a smaller request.
 fn other_requests(baseline: &Baseline, run: &Report) -> Option<String> {
-    // Comments and the layout do not matter.
-    let content = |run: &Report| run.plan.as_ref()?.scenario.parse::<toml::Table>().ok();
-    let (before, now) = content(baseline.newest()).zip(content(run))?;
-    (before != now).then(|| {
+    let (before, now) = (
+        &baseline.newest().plan.as_ref()?.scenario,
+        &run.plan.as_ref()?.scenario,
+    );
+
+    // Either report can lack values, which says nothing about them.
+    let is_same = is_original(before, now) || is_original(now, before);
+    (!is_same).then(|| {
         format!(
             "{} had other requests of the same name, so a difference need not come from the modules",
             baseline.name

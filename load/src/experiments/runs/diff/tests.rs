@@ -117,6 +117,13 @@ fn other_values_in_a_scenario_of_the_same_name_get_a_warning() {
     assert_eq!(compare(&before, &with_body("[1, 2]")).other_load, None);
     let warning = compare(&before, &with_body("[1]")).other_load.unwrap();
     assert!(warning.contains("other requests of the same name"), "{warning}");
+
+    let published = Report::from_json(with_body("[1, 2]").to_json().as_bytes()).unwrap();
+    assert_eq!(compare(&before, &published).other_load, None);
+    assert_eq!(
+        compare(&baseline(vec![published]), &with_body("[1, 2]")).other_load,
+        None
+    );
 }
 
 #[test]
