@@ -5,6 +5,7 @@
 //! additional call is a regression. `operations` judges each operation by itself.
 
 mod benefits;
+mod method;
 mod operations;
 
 use std::cmp::Reverse;
@@ -147,13 +148,18 @@ impl RunDiff {
                 .sum(),
             ..test
         };
+        let other_method = method::difference(baseline, run);
         let placements = pairs.iter().map(|(placement, earlier)| {
             let of_all = metrics(placement, earlier, test);
-            PlacementDiff {
+            let mut diff = PlacementDiff {
                 name: placement.name.clone(),
                 operations: operations::compare(placement, earlier, &of_all, test_of_operations),
                 metrics: [benefits::metrics(baseline.newest(), run, &placement.name), of_all].concat(),
+            };
+            if other_method.is_some() {
+                method::leave_times_open(&mut diff);
             }
+            diff
         });
         let (calls, compared_operations) = calls(&baseline.newest().operation_calls, &run.operation_calls);
         let mixed_builds = mixed_builds(baseline, run);
@@ -170,12 +176,16 @@ impl RunDiff {
             baseline: baseline.name.clone(),
             runs: baseline.runs.len(),
             tolerance: Some(baseline.tolerance),
-            split_costs: CostChange::of_runs(baseline.newest(), run),
+            split_costs: match other_method {
+                Some(_) => Vec::new(),
+                None => CostChange::of_runs(baseline.newest(), run),
+            },
             changed_modules: changed_modules(baseline.newest(), run),
             other_load: baseline
                 .check(&run.scenario, run.rate_per_s)
                 .err()
                 .map(String::from)
+                .or_else(|| other_method.clone())
                 .or_else(|| other_delay(baseline, run))
                 .or_else(|| other_requests(baseline, run)),
             placements: placements.collect(),
@@ -287,6 +297,9 @@ fn pairs<'r>(
         let earlier: Vec<_> = baseline
             .runs
             .iter()
+            .filter(|earlier| {
+                earlier.has_switched_placements() == baseline.newest().has_switched_placements()
+            })
             .filter_map(|earlier| find(earlier, &placement.name))
             .collect();
         (!earlier.is_empty()).then_some((placement, earlier))

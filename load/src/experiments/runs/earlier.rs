@@ -51,6 +51,7 @@ fn is_repetition(earlier: &Report, report: &Report) -> bool {
             run.faults.clone(),
             run.machine.model.clone(),
             run.build,
+            run.has_switched_placements(),
         ))
     };
     let is_same_rate = (earlier.rate_per_s / report.rate_per_s - 1.0).abs() <= 0.2;

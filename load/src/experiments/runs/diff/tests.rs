@@ -127,6 +127,45 @@ fn other_values_in_a_scenario_of_the_same_name_get_a_warning() {
 }
 
 #[test]
+fn times_of_switched_placements_are_not_judged_against_sides() {
+    let options = Options::new(
+        "http://127.0.0.1:8080",
+        &"http://127.0.0.1:7070".into(),
+        Scenario::of_lines(&["GET /".parse().unwrap()]).unwrap(),
+    );
+    let second = Duration::from_secs(1);
+    let comparison = r#"{"comparison": {"sides": [], "loads": [], "rate_limits": [], "rounds": 12, "block_ns": 1,
+        "switch_warmup_ns": 1, "block_warmup_ns": 1}}"#;
+    let switched = |p50_ms| Report {
+        plan: Some(RunPlan {
+            measurement: serde_json::from_str(comparison).unwrap(),
+            ..RunPlan::single(&options, 100.0, second, second)
+        }),
+        ..run(p50_ms)
+    };
+    let on_sides = |p50_ms| Report {
+        experiment: Some(Box::default()),
+        ..switched(p50_ms)
+    };
+
+    let before = baseline(vec![switched(1.0)]);
+    assert!(compare(&before, &switched(2.0)).has_regression());
+    let diff = compare(&before, &on_sides(2.0));
+    assert!(!diff.has_regression() && diff.other_load.unwrap().contains("not judged"));
+    let chatty = Report {
+        operation_calls: vec![calls_of("check out", 4)],
+        ..on_sides(1.0)
+    };
+    assert!(compare(&before, &chatty).has_regression());
+
+    let mixed = baseline(vec![on_sides(2.0), switched(1.0)]);
+    assert_eq!(
+        compare(&mixed, &on_sides(2.0)).placements[0].metrics[0].baseline,
+        2e6
+    );
+}
+
+#[test]
 fn short_stored_run_without_parts_still_shows_a_regression() {
     let mut short = run(1.0);
     short.placements[0].blocks.clear();
