@@ -246,6 +246,7 @@ pub(crate) fn comparison() -> Report {
         interrupted: false,
         faults: Vec::new(),
         notes: Vec::new(),
+        experiment: None,
         plan: None,
         operation_calls: Vec::new(),
         bare_round_trip_ns: None,
