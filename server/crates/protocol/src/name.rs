@@ -433,7 +433,7 @@ fn split_side(text: &str) -> Option<(SideId, &str)> {
     let (number, name) = text.strip_prefix(SIDE_PREFIX)?.split_once('.')?;
     // Each side has one spelling, and no agent has a side.
     let is_valid = !number.starts_with(['0', '+']) && !name.starts_with('@');
-    Some((SideId(number.parse().ok()?), name)).filter(|_| is_valid)
+    is_valid.then_some((SideId(number.parse().ok()?), name))
 }
 
 /// Accepts `plain` and `plain@plain`, also after a side, and `@plain`.
