@@ -128,7 +128,7 @@ impl StatsReader {
     async fn read_usage(&mut self, freshness: Freshness) -> ServerStats {
         let generator_cpu_seconds = cleave_os::process_cpu_seconds(std::process::id());
         let (handlers, nodes) = self.fetch(freshness).await;
-        let is_local = self.api.as_ref().is_some_and(|api| !api.is_reported());
+        let is_local = self.api.as_ref().is_some_and(|api| !api.is_remote());
         let is_of_side = self.api.as_ref().is_some_and(|api| api.side_name().is_some());
         let home = nodes
             .iter()
