@@ -27,7 +27,7 @@ fn plan(options: &Options, rate_per_s: f64) -> RunPlan {
 
 #[test]
 fn hash_depends_on_everything_that_changes_the_schedule() {
-    let base = options(cleave_load_generator::test_server::SHOP);
+    let base = options(SHOP);
     let hash = |change: fn(&mut Options), rate: f64| {
         let mut options = base.clone();
         change(&mut options);
