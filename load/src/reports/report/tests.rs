@@ -6,7 +6,7 @@ use super::*;
 use crate::reports::report::levels::LevelResult;
 use crate::statistics::bottleneck::ScheduleError;
 use crate::statistics::knee::Knee;
-use crate::statistics::traced_calls::EdgeStats;
+use crate::statistics::traced_calls::{AwaitedCalls, EdgeStats};
 
 const GOLDEN: &str = include_str!("golden.json");
 
