@@ -135,7 +135,7 @@ async fn send(
             let lane = Lane {
                 side,
                 sides,
-                takes_turns: true,
+                takes_turns: sides > 1,
             };
             let thread = spawn_thread(plan, lane, index, &start_line, stop, window)?;
             workers.spawn(async move { anyhow::Ok((side, thread.join().await?)) });
