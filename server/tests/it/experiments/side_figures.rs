@@ -50,7 +50,7 @@ fn calls(edges: &[Edge], caller: &str, callee: &str) -> (u64, u64) {
 }
 
 fn stats(figures: &SideFigures, handler: &str) -> HandlerStats {
-    figures.handlers[&HandlerName::parse(handler).unwrap()]
+    figures.handlers[&HandlerName::parse(handler).expect("a name")]
 }
 
 #[test]
