@@ -1,5 +1,6 @@
 //! `Estimate`: a measured value with its standard error. Pure.
 
+use super::Test;
 use super::student::{self, FREEDOM_MAX};
 
 /// Smallest number of rounds or parts that has a standard error. With fewer, their variation is itself too uncertain.
@@ -65,29 +66,29 @@ impl Estimate {
 
     /// Estimates the interquartile mean of consecutive values, of which neighbours may resemble each other.
     ///
-    /// Its error is that of Yuen, from the means of batches or from the single values, whichever is larger. Few batches
-    /// sometimes agree by chance, and a run that waits for a narrow interval would end just then.
+    /// Its error is that of Yuen, from the single values, from batches, or from batches of twice the length. The widest
+    /// interval counts: batches sometimes agree by chance, and a run that waits for a narrow interval would end just then.
     pub(super) fn of_sequence(values: &[f64]) -> Option<Self> {
         let count = values.len();
         if count < 2 * BATCHES {
             return None;
         }
+
         let trimmed = Trimmed::without_ends(values, count / 4);
-        let centre = mean(&trimmed.winsorized);
-
-        let batch_square = |batch: usize| {
-            let values = &trimmed.winsorized[batch * count / BATCHES..(batch + 1) * count / BATCHES];
-            values.len() as f64 * (mean(values) - centre).powi(2)
-        };
-        let of_batches =
-            (0..BATCHES).map(batch_square).sum::<f64>() * (count - 1) as f64 / (BATCHES - 1) as f64;
-        let of_values = squares(&trimmed.winsorized, centre);
-
-        Some(Self {
+        let estimate = |squares: f64, freedom: usize| Self {
             value: trimmed.mean,
-            variance: of_batches.max(of_values) / (trimmed.kept * (trimmed.kept - 1)) as f64,
-            freedom: BATCHES - 1,
-        })
+            variance: squares / (trimmed.kept * (trimmed.kept - 1)) as f64,
+            freedom,
+        };
+        let [single, short, long] =
+            [count, BATCHES, BATCHES / 2].map(|batches| squares_of_batches(&trimmed.winsorized, batches));
+
+        let of_values = estimate(single, trimmed.kept - 1);
+        let of_batches = estimate(short.max(long), BATCHES - 1);
+        let width = |estimate: &Self| estimate.half_width(Test::new(1).risk());
+        Some(std::cmp::max_by(of_values, of_batches, |a, b| {
+            width(a).total_cmp(&width(b))
+        }))
     }
 
     /// Estimates a statistic that changes smoothly if a round is left out. Its argument is the index of that round.
@@ -166,6 +167,17 @@ pub fn standard_deviation(values: &[f64]) -> Option<f64> {
 
 fn squares(values: &[f64], centre: f64) -> f64 {
     values.iter().map(|value| (value - centre).powi(2)).sum()
+}
+
+/// Returns the sum of squares that independent values would have, if the means of their batches varied as much as these.
+fn squares_of_batches(values: &[f64], batches: usize) -> f64 {
+    let count = values.len();
+    let centre = mean(values);
+    let square = |batch: usize| {
+        let batch = &values[batch * count / batches..(batch + 1) * count / batches];
+        batch.len() as f64 * (mean(batch) - centre).powi(2)
+    };
+    (0..batches).map(square).sum::<f64>() * (count - 1) as f64 / (batches - 1) as f64
 }
 
 #[cfg(test)]
