@@ -19,7 +19,7 @@ use cleave_protocol::api::experiments::{Overlay, SIDE_HEADER};
 use cleave_protocol::api::handlers::HandlerStats;
 use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::api::{START_ID_HEADER, SpanCounts};
-use cleave_protocol::{TraceId, Transport};
+use cleave_protocol::{TraceId, Transport, url};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -373,16 +373,7 @@ impl State {
 /// Returns the decoded value of a parameter. It must be ASCII.
 fn parameter(query: &str, name: &str) -> Option<String> {
     let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-    let value = pairs.find(|(key, _)| *key == name)?.1.replace('+', " ");
-
-    let mut parts = value.split('%');
-    let mut decoded = parts.next()?.to_owned();
-    for part in parts {
-        let (code, rest) = part.split_at(2);
-        decoded.push(char::from(u8::from_str_radix(code, 16).unwrap()));
-        decoded.push_str(rest);
-    }
-    Some(decoded)
+    Some(url::decode(pairs.find(|(key, _)| *key == name)?.1))
 }
 
 fn cold_handler() -> serde_json::Value {
