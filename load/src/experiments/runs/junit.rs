@@ -233,9 +233,10 @@ mod tests {
         };
         report.baseline = Some(RunDiff::new(&baseline, &report).unwrap());
         let xml = render(&report);
-        // Two placements, the generator, a threshold, and four metrics of each placement.
+        // Two placements, the generator, a threshold, four metrics of each placement, and two of the one operation
+        // whose times are not those of all requests.
         assert!(
-            xml.contains("<testsuites tests=\"12\" failures=\"1\" errors=\"1\">"),
+            xml.contains("<testsuites tests=\"14\" failures=\"1\" errors=\"1\">"),
             "{xml}"
         );
         assert!(xml.contains("p99&lt;&quot;50ms&quot;\u{fffd}"), "{xml}");

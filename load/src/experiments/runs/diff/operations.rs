@@ -16,8 +16,8 @@ use crate::statistics::exact::{self, Failures};
 
 /// Smallest share of the change of an operation for which an edge is named.
 const EDGE_SHARE_MIN: f64 = 0.5;
-/// Largest number of failures for the exact test, whose work grows with them. With more, the approximation is as good.
-const EXACT_FAILURES_MAX: u64 = 10_000;
+/// Largest count for Fisher's test, whose work grows with it. With more, an approximation is as good.
+const EXACT_COUNT_MAX: u64 = 10_000;
 
 /// Compares the operations that an earlier run has too, the largest change first. `of_all` are the metrics of all
 /// requests.
@@ -54,6 +54,7 @@ pub(super) fn compare(
 /// The durations of an operation in one run, in ns.
 struct Durations {
     median: f64,
+    p90: f64,
     count: u64,
     /// Medians of consecutive parts. Older stored runs have none.
     parts: Vec<f64>,
@@ -61,38 +62,49 @@ struct Durations {
 
 impl Durations {
     fn of(operation: &OperationStats) -> Option<Self> {
+        let duration = operation.duration_ns?;
         let parts = operation.part_medians_ns.iter().take(OperationStats::PARTS);
         Some(Self {
-            median: operation.duration_ns?.p50.max(1) as f64,
+            median: duration.p50.max(1) as f64,
+            p90: duration.p90.max(1) as f64,
             count: operation.completed,
             parts: parts.map(|ns| (*ns).max(1) as f64).collect(),
         })
     }
 
-    /// Returns the parts. A run without any is taken to vary like the other one, and more if it has fewer operations.
-    fn parts_or_like(&self, other: &Self) -> Vec<f64> {
-        if !self.parts.is_empty() {
-            return self.parts.clone();
-        }
-
-        let own = self.count.min(other.parts.len() as u64) as usize;
-        let spread = (other.count as f64 / self.count.max(1) as f64).sqrt().max(1.0);
-        let like = |part: &f64| self.median * (part / other.median).powf(spread);
-        other.parts[..own].iter().map(like).collect()
+    /// Returns the probability that, of two equal runs, this one has its median above the p90 of the other.
+    fn chance_of_median_above_p90_of(&self, other: &Self) -> f64 {
+        let [own, others] = [self.count, other.count].map(|count| count.min(EXACT_COUNT_MAX));
+        let above = |failed, requests| Failures { failed, requests };
+        exact::chance_of_so_many(above(own / 2, own), above(others / 10, others))
     }
+}
+
+/// Returns the interval of this run's median ÷ that of the earlier runs, the newest first. Without parts, only the
+/// percentiles can bound it, which gives a wider one.
+fn ratio_interval(now: &Durations, before: &[Durations], risk: f64) -> Option<(f64, f64)> {
+    let earlier_parts: Vec<f64> = before.iter().flat_map(|run| &run.parts).copied().collect();
+    if !earlier_parts.is_empty() && !now.parts.is_empty() {
+        return exact::ratio_interval(&earlier_parts, &now.parts, risk);
+    }
+
+    let newest = before.first()?;
+    let chance = now.chance_of_median_above_p90_of(newest) + newest.chance_of_median_above_p90_of(now);
+    (chance <= risk).then(|| (now.median / newest.p90, now.p90 / newest.median))
 }
 
 /// Compares the median durations. Returns `None` unless both runs have one.
 fn median(now: &OperationStats, before: &[&OperationStats], test: Test) -> Option<MetricDiff> {
     let now = Durations::of(now)?;
     let before = Vec::from_iter(before.iter().copied().filter_map(Durations::of));
-    let newest = before.first()?;
+    if before.is_empty() {
+        return None;
+    }
+
     let medians = Vec::from_iter(before.iter().map(|run| run.median));
     let baseline = mean(&medians);
-
-    let earlier_parts = Vec::from_iter(before.iter().flat_map(|run| run.parts_or_like(&now)));
     let measured = now.median / baseline;
-    let ratios = exact::ratio_interval(&earlier_parts, &now.parts_or_like(newest), test.verdict_risk())
+    let ratios = ratio_interval(&now, &before, test.verdict_risk())
         .map(|(low, high)| (low.min(measured), high.max(measured)));
 
     let (verdict, resolution) = ratios.map_or((Verdict::Undecided, None), |ratios| verdict(ratios, test));
@@ -139,7 +151,7 @@ fn errors(now: &OperationStats, before: &[&OperationStats], test: Test) -> Optio
     }
 
     let diff = MetricDiff::of_failures(now, before, test);
-    if now.failed + before.failed > EXACT_FAILURES_MAX {
+    if now.failed + before.failed > EXACT_COUNT_MAX {
         return Some(diff);
     }
 

@@ -3,6 +3,7 @@
 use std::f64::consts::TAU;
 use std::time::{Duration, Instant};
 
+use cleave_common::statistics::percentile;
 use cleave_load_generator::duration_sample::DurationSample;
 use cleave_load_model::schedule::splitmix64;
 
@@ -66,30 +67,31 @@ const USUAL: Truth = Truth {
 fn measure(name: String, truth: Truth, random: &mut Random) -> OperationStats {
     let start = Instant::now();
     let mut sample = DurationSample::default();
-    let mut errors = 0;
+    let mut durations = Vec::new();
     for index in 0..truth.count {
         let factor = match truth.shape {
             Shape::Narrow => random.factor(0.1),
             Shape::LongTail => random.factor(0.7),
             Shape::TwoPaths => random.factor(0.1) * if random.uniform() < 0.5 { 20.0 } else { 1.0 },
         };
-        if random.uniform() <= truth.failure_share {
-            errors += 1;
-        } else {
-            let ns = truth.median_ms * 1e6 * factor;
-            sample.record(start + Duration::from_millis(index), ns as u64);
+        if random.uniform() > truth.failure_share {
+            let ns = (truth.median_ms * 1e6 * factor) as u64;
+            sample.record(start + Duration::from_millis(index), ns);
+            durations.push(ns);
         }
     }
 
-    let duration_ns = sample.part_medians(1).first().map(|p50| Latency {
-        p50: *p50,
+    let completed = durations.len() as u64;
+    let duration_ns = (completed > 0).then(|| Latency {
+        p50: percentile(&mut durations, 500),
+        p90: percentile(&mut durations, 900),
         ..Latency::default()
     });
     OperationStats {
         name,
         requests: truth.count,
-        errors,
-        completed: truth.count - errors,
+        errors: truth.count - completed,
+        completed,
         duration_ns,
         part_medians_ns: sample.part_medians(OperationStats::PARTS),
         ..OperationStats::default()
@@ -225,8 +227,10 @@ fn operation_that_was_slow_for_a_while_is_no_regression() {
     operation.part_medians_ns[..7].iter_mut().for_each(|ns| *ns *= 5);
     operation.duration_ns.as_mut().unwrap().p50 *= 5;
 
-    let summary = diff(vec![before], &now).summary();
-    assert!(summary.ends_with("but `op0` is not decided."), "{summary}");
+    let diff = diff(vec![before], &now);
+    let first = &diff.placements[0].operations[0];
+    assert!(!diff.has_regression() && first.name == "op0" && first.metrics[0].is_open(diff.tolerance));
+    assert!(diff.summary().ends_with("not decided."), "{}", diff.summary());
 }
 
 #[test]
@@ -268,14 +272,13 @@ fn older_run_without_parts_is_compared() {
     assert!(found(&before) <= 5, "{}", found(&before));
 
     let [earlier, later] = [&before, &slower].map(|truths| as_older(run(truths, &mut Random::new(1))));
-    let both = diff(vec![earlier], &later);
-    let first = &both.placements[0].operations[0];
-    assert_eq!((first.name.as_str(), first.metrics[0].interval), ("op0", None));
-    assert!(
-        both.summary().contains("12 operations are not decided"),
-        "{}",
-        both.summary()
-    );
+    for (earlier, later, word) in [(&earlier, &later, "Worse"), (&later, &earlier, "Better")] {
+        let summary = diff(vec![earlier.clone()], later).summary();
+        assert!(
+            summary.starts_with(word) && summary.contains("%): `op0` takes"),
+            "{summary}"
+        );
+    }
 }
 
 /// Returns a run with exact times, in which `op1` calls `stock` so often, and waits so long for each call.
