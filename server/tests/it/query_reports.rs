@@ -140,7 +140,9 @@ fn load_test_counts_queries_exactly_in_child_processes() {
 #[test]
 #[ignore = "needs components"]
 fn verification_and_prediction_name_the_shared_table() {
-    let home = start("together");
+    // A prediction reads only the current placement, and so leaves out the request that has created the tables.
+    let home = start("apart");
+    home.place(&json!({"mode": "together"}));
     let report = run(&home, "load --verify together,apart --visits 16 --json -")
         .ok()
         .json();
@@ -151,9 +153,16 @@ fn verification_and_prediction_name_the_shared_table() {
     );
     check_shared_table(&tables["apart"]);
 
+    let predict = || cleave(&["predict", "--split", "stock", "--json", "--server", &home.url()]);
+    let refusal = predict().failed(1).stderr;
+    assert!(
+        refusal.contains("0 usable requests"),
+        "those of sides do not count: {refusal}"
+    );
+
     let report = wait_for("enough stored requests", || {
         run(&home, "load --no-save --rate 100 --duration 500ms --warmup 0s");
-        let ran = cleave(&["predict", "--split", "stock", "--json", "--server", &home.url()]);
+        let ran = predict();
         if ran.stdout.is_empty() { Err(ran.stderr) } else { Ok(ran.json()) }
     });
     assert_eq!(report["shared_tables"][0]["table"], "items", "{report}");
