@@ -304,7 +304,7 @@ fn backup_during_a_move_to_sqlite_replaces_no_other_and_restore_names_a_later_on
 
     home.restart();
     restart_in_move(&mut home, ["sqlite", &url]);
-    let said = run(&home, &["backup", &new_file]).ok().stderr;
+    let said = run(&home, &["backup", &new_file, "--force"]).ok().stderr;
     assert!(!said.contains("warning"), "{said}");
     home.interrupt();
 
