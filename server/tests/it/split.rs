@@ -191,7 +191,11 @@ fn load_tests_of_the_api_use_the_scenario_beside_the_configuration() {
     let payment = serde_json::from_value(payment).expect("it is a placement");
     let request = LoadTestRequest::for_change(&payment, &Placement::default());
     let test = failed_load_test(&home, &request);
-    assert!(test.needs_scenario && test.error.unwrap().contains("reaches payment"));
+    let error = test.error.unwrap();
+    assert!(
+        test.needs_scenario && error.contains("reaches payment"),
+        "{error}"
+    );
     assert!(
         test.notices[0].starts_with("Requests: \"cart\" from the project's"),
         "{:?}",
