@@ -6,7 +6,7 @@
 //! To see how:
 //! - options become a run: `reports/experiment.rs`, then `experiments/measure.rs`.
 //! - a split that changes answers is found: `experiments/verify.rs`.
-//! - a running experiment is owned: `node/lease.rs`, then `api/src/experiments.rs` and `node/src/home/overlay.rs`.
+//! - a running experiment is owned: `node/lease.rs`, then `api/src/experiments.rs` and `node/src/home/sides.rs`.
 //! - a comparison chooses its rate and its end: `experiments/compare/planning.rs` and
 //!   `experiments/compare/precision.rs`.
 //! - the CPU time and the memory of the application are measured: `node/src/process_monitor.rs`, then
