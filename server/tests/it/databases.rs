@@ -10,6 +10,7 @@ use http::Method;
 use serde_json::json;
 use tempfile::TempDir;
 
+use crate::experiments::TestLease;
 use crate::support::{Home, Req, Response, wait_for};
 
 const TABLE: &str = "CREATE TABLE items (id bigint PRIMARY KEY, name text);";
@@ -135,6 +136,22 @@ fn sqlite_transactions_end_with_their_call() {
         ],
     );
     assert_eq!(after, r#"[[Text("b")]]"#);
+}
+
+#[test]
+#[ignore = "needs components"]
+fn side_of_an_experiment_shares_a_sqlite_database() {
+    let folder = migrations();
+    let home = start(folder.path(), "");
+    let lease = TestLease::begin(&home);
+    let side = lease.set_overlay(&json!({}));
+
+    let statements = "sqlite orders\nINSERT INTO items VALUES (1, 'lamp')";
+    let request = Req::new(Method::POST, "/~front/").body("text/plain", statements);
+    assert_eq!(home.ingress.of_side(&side).send(request).status, 200);
+
+    let names = run(&home, &["sqlite orders", "SELECT name FROM items"]);
+    assert!(names.contains("lamp"), "{names}");
 }
 
 #[test]

@@ -85,3 +85,23 @@ struct IgnoredPages;
 impl ServedPages for IgnoredPages {
     fn note(&self, _: &str, _: bool, _: TraceId, _: &Secrets) {}
 }
+
+#[cfg(test)]
+mod tests {
+    use http::HeaderValue;
+
+    use super::*;
+
+    #[test]
+    fn header_is_removed_and_an_unknown_token_is_refused() {
+        let sides = Sides::default();
+        assert!(matches!(sides.select(&mut HeaderMap::new()), Ok(None)));
+
+        for token in [&b"0123"[..], b"", b"\xff"] {
+            let value = HeaderValue::from_bytes(token).unwrap();
+            let mut headers = HeaderMap::from_iter([(SIDE, value.clone()), (SIDE, value)]);
+            assert!(sides.select(&mut headers).is_err());
+            assert!(headers.is_empty());
+        }
+    }
+}
