@@ -122,6 +122,51 @@ fn each_request_counts_only_for_its_side() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn usage_of_a_side_is_that_of_its_own_processes() {
+    use cleave_load::node::api::Api;
+    use cleave_load::node::server_stats::StatsReader;
+    use cleave_load_generator::meter::Meter as _;
+
+    let home = Home::shop().start();
+    let lease = TestLease::begin(&home);
+    let side = lease.set_overlay(&json!({"placement": {"mode": "groups", "groups": [["cart"]]}}));
+    let other = lease.set_overlay(&json!({"side": "other"}));
+    let api = Api::new(&cleave_client::Client::new(&home.url(), Ok(None)));
+    let mut meter = StatsReader::new(api.of_side(&lease.id, &side.name));
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let of_kernel = || -> f64 {
+        let nodes = side.nodes.iter();
+        nodes
+            .map(|node| cleave_os::process_cpu_seconds(node.pid).unwrap())
+            .sum()
+    };
+
+    let outer_start = of_kernel();
+    let before = runtime.block_on(meter.read());
+    let inner_start = of_kernel();
+    for ingress in [
+        &home.ingress.of_side(&side),
+        &home.ingress.of_side(&other),
+        &home.ingress,
+    ] {
+        lease.empty_carts(ingress, 10, true);
+    }
+    let at_least = of_kernel() - inner_start;
+    let after = runtime.block_on(meter.read_at_end());
+    let at_most = of_kernel() - outer_start;
+
+    // The margin is for the rounding of the sums.
+    let expected = at_least - 1e-9..=at_most + 1e-9;
+    let measured = after.cpu_seconds_since(&before).unwrap();
+    assert!(
+        at_least > 0.0 && expected.contains(&measured),
+        "{measured} in {expected:?}"
+    );
+    assert_eq!(after.memory.map(|memory| memory.processes), Some(2));
+}
+
+#[test]
 fn side_processes_its_own_messages_and_leaves_the_rest_to_the_operator() {
     let home = Home::shop().start();
     let delivered = |edges: &[Edge]| calls(edges, "queue", "email");
