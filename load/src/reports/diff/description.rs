@@ -168,12 +168,14 @@ impl RunDiff {
             return run.to_document();
         }
 
+        // A long table displaces sentences from a screen, but never the title.
+        let mut sentences = self.sentences().into_iter();
         Document {
-            title: format!("{name} compared with {}", self.baseline),
+            title: sentences.next().unwrap_or_default(),
             warnings: self.warnings(),
             build: run.build,
-            summary: vec![self.summary()],
-            details: format::plural(self.runs as u64, "earlier run", "earlier runs"),
+            summary: sentences.collect(),
+            details: format!("{name} compared with {}", self.baseline),
             sections: self.sections(),
             ..Document::default()
         }

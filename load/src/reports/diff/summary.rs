@@ -12,8 +12,12 @@ const OPEN_MAX: usize = 3;
 impl RunDiff {
     /// Summarizes the comparison, and names what is not decided.
     pub fn summary(&self) -> String {
-        let sentences = self.lead().into_iter().chain(self.remarks());
-        Vec::from_iter(sentences).join(" ")
+        self.sentences().join(" ")
+    }
+
+    /// Returns the summary, the verdict first.
+    pub(super) fn sentences(&self) -> Vec<String> {
+        self.lead().into_iter().chain(self.remarks()).collect()
     }
 
     /// Returns the title of a report: how the cost of its split has changed, or else the largest change, if any.

@@ -49,7 +49,7 @@ pub(super) async fn compare(page: &mut Page, url: &str) {
     assert_eq!(address, "/load/2?baseline=1");
 
     page.goto(&format!("{url}/load/2?baseline=1")).await;
-    let result = &report::texts(page, ".summary").await[0];
+    let result = &report::texts(page, "h1").await[0];
     assert!(
         result
             .starts_with("Worse than run 1 (tolerance 10 %): p50 of together is 2.00 ms instead of 1.00 ms"),

@@ -332,8 +332,12 @@ fn diff_leads_with_the_operation_and_its_edge() {
     ] {
         let diff = diff(vec![before], &now);
         assert!(diff.summary().starts_with(expected), "{}", diff.summary());
-        let sections = diff.sections();
-        assert_eq!(sections[0].table.as_ref().unwrap().rows[0][0].text, "op1");
+        let document = diff.clone().into_document(now.clone(), "run 2");
+        assert_eq!(document.title, expected);
+        assert_eq!(
+            document.sections[0].table.as_ref().unwrap().rows[0][0].text,
+            "op1"
+        );
 
         let report = Report {
             baseline: Some(diff),
