@@ -51,9 +51,9 @@ pub struct PlacementTotals {
     pub other_processes: Vec<MachineTime>,
     /// Requests of the run and of other clients, in the blocks in which they are known.
     pub traffic: Traffic,
-    /// Largest memory at the end of a block with the fewest processes.
+    /// Largest memory at the end of a block.
     pub memory_bytes: Option<u64>,
-    /// Smallest number of processes at the end of a block.
+    /// Largest number of processes at the end of a block.
     pub processes: Option<usize>,
     /// Largest number of other machines on which nodes ran.
     pub other_machines: usize,
@@ -145,15 +145,6 @@ pub struct BlockTotals {
 }
 
 impl PlacementTotals {
-    /// Adds a reading, unless it has further processes. Those belong to the previous side, and are still ending.
-    pub(crate) fn add_memory(&mut self, bytes: u64, processes: usize) {
-        if self.processes.is_none_or(|known| processes < known) {
-            (self.memory_bytes, self.processes) = (Some(bytes), Some(processes));
-        } else if self.processes == Some(processes) {
-            self.memory_bytes = self.memory_bytes.max(Some(bytes));
-        }
-    }
-
     /// Creates empty totals.
     pub fn new(name: &str, operations: usize) -> Self {
         Self {
@@ -219,7 +210,8 @@ impl PlacementTotals {
         self.start_p50_us = self.start_p50_us.max(after.cold_starts.map(|(_, us)| us));
         self.other_processes.extend(after.other_processes_since(before));
         if let Some(memory) = after.memory {
-            self.add_memory(memory.bytes, memory.processes);
+            self.memory_bytes = self.memory_bytes.max(Some(memory.bytes));
+            self.processes = self.processes.max(Some(memory.processes));
         }
         if let Some(traffic) = after.traffic {
             self.traffic.own += traffic.own;

@@ -109,8 +109,8 @@ pub struct LoadArgs {
     #[arg(long, value_name = "D", value_parser = measured_time)]
     duration: Option<Duration>,
 
-    /// Warm-up time, not measured [default: 3s]; in a comparison, the shortest one after a change of placement, which
-    /// goes on until cold starts have ceased [default: 300ms; with --split, 100ms]
+    /// Warm-up time, not measured [default: 3s]; in a comparison, the time at its rate after cold starts have ceased
+    /// [default: 300ms]
     #[arg(long, value_name = "D", value_parser = time)]
     warmup: Option<Duration>,
 

@@ -220,12 +220,3 @@ fn change_that_a_run_could_detect_is_usually_found() {
     let found = found.count();
     assert!((105..=135).contains(&found), "{found} of 150 runs find {factor}");
 }
-
-#[test]
-fn memory_of_a_side_leaves_out_processes_that_are_still_ending() {
-    let mut totals = PlacementTotals::new("together", 0);
-    for (bytes, processes) in [(170, 10), (80, 1), (82, 1), (120, 4), (81, 1)] {
-        totals.add_memory(bytes, processes);
-    }
-    assert_eq!((totals.memory_bytes, totals.processes), (Some(82), Some(1)));
-}
