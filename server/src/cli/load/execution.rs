@@ -118,7 +118,13 @@ impl Execution {
             Err(Error::NotReached(missed)) if !is_fixed => {
                 let server = client::for_server(&self.server);
                 let target = self.target().await?;
-                let requests = proposals::usable(&server, &target, &missed.handlers, self.reach()).await?;
+                let others = proposals::usable(&server, &target, &missed.handlers, self.reach()).await;
+                let requests = others.map_err(|error| match error {
+                    Error::Scenario(reason) => {
+                        Error::Scenario(format!("{missed}. Cleave has no other: {reason}"))
+                    }
+                    error => error,
+                })?;
                 if requests.scenario.source == tried {
                     return Err(Error::NotReached(missed));
                 }
