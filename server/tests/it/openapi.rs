@@ -180,6 +180,7 @@ impl Checker<'_> {
         let overlay = json!({"placement": {"mode": "together"}, "policies": false});
         self.send(&endpoints::SET_OVERLAY.at(id), &overlay);
         self.get(&endpoints::SIDES.at(id));
+        self.get(&endpoints::SIDE_FIGURES.at(id));
         self.send(
             &endpoints::RENEW_EXPERIMENT.at(id),
             &json!({"progress": "round 1"}),
