@@ -24,7 +24,7 @@ const DURATION: Duration = Duration::from_secs(30);
 /// Default warm-up of one placement.
 const WARMUP: Duration = Duration::from_secs(3);
 /// Default time limit for replicas. It is enough for an interval with ten handlers on two cores.
-const SCALE_DURATION: Duration = Duration::from_secs(120);
+const SCALE_DURATION: Duration = Duration::from_secs(150);
 /// Default warm-up of a side with replicas.
 const SCALE_WARMUP: Duration = Duration::from_millis(1_500);
 /// Measured time of such a side in each round.
