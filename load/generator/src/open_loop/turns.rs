@@ -1,8 +1,8 @@
 //! Sends one schedule to several sides at once. They serve each operation in turns, in an order that is drawn for it.
 //!
-//! A turn follows the one before it by a fixed time, and does not wait for its response. That time is the average gap
-//! between all turns, so the turns of one operation overlap less than others do. A random shift keeps Poisson arrivals
-//! what they are, so each side gets the load of its plan.
+//! Arrivals that are close enough to overlap share a turn, and keep their gaps. So they wait for each other as they would on
+//! a side alone, and do so on every side. All turns are spread evenly, so that none meets a turn of another side. Their
+//! times follow from the schedule, and never from a response.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,6 +20,9 @@ use crate::worker_thread::StartLine;
 
 /// Salt that makes the order of an operation's turns independent of its values.
 const ORDER: u64 = 0x4F52_4445;
+/// Gap below which two arrivals share a turn, as a share of the average gap between the arrivals of all sides. At a light
+/// load, that is at least twice the time for which an operation occupies its side.
+const CLOSE: f64 = 0.5;
 
 /// One of the sides that get requests at the same time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,8 +34,7 @@ pub(super) struct Lane {
 }
 
 impl Lane {
-    /// Moves each arrival to the turn of this side. A turn beyond `length` comes at the beginning instead, where it fills
-    /// the gap that the shift leaves.
+    /// Moves each arrival to the turn of this side. The turns of all sides fill `length`.
     pub(super) fn shift(
         self,
         schedule: impl Iterator<Item = Arrival> + 'static,
@@ -43,16 +45,29 @@ impl Lane {
             return Box::new(schedule);
         }
 
-        let gap_ns = 1e9 / (operations_per_s * self.sides as f64);
-        let shifted = schedule.map(|arrival| {
-            let delay_ns = (self.position(&arrival) as f64 * gap_ns) as u64;
-            Arrival {
-                at_ns: (arrival.at_ns + delay_ns) % nanos(length),
-                ..arrival
-            }
-        });
-        let mut turns: Vec<Arrival> = shifted.collect();
-        turns.sort_by_key(|turn| turn.at_ns);
+        let arrivals: Vec<Arrival> = schedule.collect();
+        let close_ns = CLOSE * 1e9 / (operations_per_s * self.sides as f64);
+        let groups: Vec<&[Arrival]> = arrivals
+            .chunk_by(|earlier, later| ((later.at_ns - earlier.at_ns) as f64) < close_ns)
+            .collect();
+
+        // A schedule with unusually many arrivals is compressed, so that it ends in time.
+        let own_ns = nanos(length) as f64 / self.sides as f64;
+        let spans_ns: f64 = groups.iter().map(|group| span_ns(group)).sum();
+        let pause_ns = ((own_ns - spans_ns) / groups.len() as f64).max(close_ns);
+        let scale = own_ns / (spans_ns + pause_ns * groups.len() as f64);
+
+        let mut turns = Vec::new();
+        let mut first_turn_ns = 0.0;
+        for group in groups {
+            let turn_ns = span_ns(group) + pause_ns;
+            let start_ns = first_turn_ns + self.position(&group[0]) as f64 * turn_ns;
+            turns.extend(group.iter().map(|arrival| Arrival {
+                at_ns: ((start_ns + (arrival.at_ns - group[0].at_ns) as f64) * scale) as u64,
+                ..*arrival
+            }));
+            first_turn_ns += self.sides as f64 * turn_ns;
+        }
         Box::new(turns.into_iter())
     }
 
@@ -67,6 +82,11 @@ impl Lane {
     pub(super) fn overrun(self, duration: Duration) -> Duration {
         if self.takes_turns { duration / 2 } else { Duration::ZERO }
     }
+}
+
+/// Returns the time from the first arrival of a group to its last one.
+fn span_ns(group: &[Arrival]) -> f64 {
+    (group[group.len() - 1].at_ns - group[0].at_ns) as f64
 }
 
 /// Runs the plans of all sides to their end, or until `stop`. They differ only in their target, label and journal, and
@@ -179,28 +199,21 @@ mod tests {
     }
 
     #[test]
-    fn sides_serve_each_operation_one_after_the_other_in_every_order() {
-        let mut sides = [0, 1, 2].map(|side| turns(side, 3));
-        for turns in &mut sides {
-            assert!(turns.is_sorted_by_key(|turn| turn.at_ns));
-            turns.sort_by_key(|turn| turn.index);
-        }
-
+    fn sides_serve_each_operation_in_every_order() {
+        let sides = [0, 1, 2].map(|side| turns(side, 3));
         let mut orders = BTreeMap::new();
         for (index, arrival) in schedule().enumerate() {
-            let positions = sides.each_ref().map(|turns| {
-                let turn = turns[index];
-                assert_eq!((turn.operation, turn.draw), (arrival.operation, arrival.draw));
-                let delay_ns = (turn.at_ns + nanos(LENGTH) - arrival.at_ns) % nanos(LENGTH);
-                [0, 3_333_333, 6_666_666]
-                    .iter()
-                    .position(|ns| *ns == delay_ns)
-                    .unwrap()
-            });
+            let turns = sides.each_ref().map(|turns| turns[index]);
+            assert!(turns.iter().all(|turn| Arrival {
+                at_ns: arrival.at_ns,
+                ..*turn
+            } == arrival));
+
+            let positions = turns.map(|turn| turns.iter().filter(|other| other.at_ns < turn.at_ns).count());
             *orders.entry(positions).or_insert(0) += 1;
         }
 
-        // Each of the six orders is expected 1,000 times, with a standard deviation of 32.
+        // Each of the six orders is expected 1,000 times, with a standard deviation of 36.
         assert_eq!(orders.len(), 6, "{orders:?}");
         assert!(
             orders.values().all(|count| (880..1_120).contains(count)),
@@ -209,16 +222,26 @@ mod tests {
     }
 
     #[test]
-    fn arrivals_of_a_side_stay_poisson() {
-        let turns = turns(1, 2);
-        for mean_gaps in [0.1, 0.5, 1.0, 2.0] {
-            let is_longer =
-                |pair: &&[Arrival]| (pair[1].at_ns - pair[0].at_ns) as f64 > mean_gaps * 1e9 / PER_S;
-            let share = turns.windows(2).filter(is_longer).count() as f64 / turns.len() as f64;
-            assert!(
-                (share - f64::exp(-mean_gaps)).abs() < 0.025,
-                "{share} above {mean_gaps}"
-            );
+    fn close_arrivals_keep_their_gap_on_every_side() {
+        let arrivals: Vec<Arrival> = schedule().collect();
+        let gap_ns = |pair: &[Arrival]| pair[1].at_ns - pair[0].at_ns;
+        for turns in [turns(0, 2), turns(1, 2)] {
+            for (given, sent) in arrivals.windows(2).map(gap_ns).zip(turns.windows(2).map(gap_ns)) {
+                let is_right = if given < 2_500_000 { sent.abs_diff(given) <= 1 } else { sent > 2_500_000 };
+                assert!(is_right, "{sent} ns for {given} ns");
+            }
         }
+    }
+
+    #[test]
+    fn turns_of_different_sides_are_far_apart_and_fill_the_time() {
+        let of_side = |side| turns(side, 2).into_iter().map(move |turn| (turn.at_ns, side));
+        let mut all: Vec<(u64, usize)> = (0..2).flat_map(of_side).collect();
+        all.sort_unstable();
+
+        // The average gap is 5 ms.
+        let mut changes = all.windows(2).filter(|pair| pair[0].1 != pair[1].1);
+        assert!(changes.all(|pair| pair[1].0 - pair[0].0 > 5_000_000));
+        assert!((1..10_000_000).contains(&(nanos(LENGTH) - all[all.len() - 1].0)));
     }
 }
