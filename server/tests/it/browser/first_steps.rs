@@ -127,7 +127,7 @@ async fn read_other_reports(page: &mut Page, home: &Home) {
     page.type_into("[name='scale']", "users").await;
     page.click("[data-action='start-load']").await;
     let error = page.text(".load-form [role='alert']").await;
-    assert!(error.contains("`scale`: write HANDLER=N"), "{error}");
+    assert!(error.contains("for scale: write HANDLER=N"), "{error}");
 
     page.type_into("[name='scale']", "nobody=2").await;
     page.click("[data-action='start-load']").await;
