@@ -258,7 +258,10 @@ async fn compare_costs(experiment: &Experiment, setting: &Setting, lease: &Lease
     timing.warmup = load.warmup_ns.map_or(timing.warmup, Duration::from_nanos);
 
     let mut compare = Compare {
-        options: setting.options.clone(),
+        options: Options {
+            arrivals: experiment.arrivals_of_comparison(),
+            ..setting.options.clone()
+        },
         sides: setting.sides.clone(),
         rates_per_s: load.rates_per_s.clone(),
         slo,

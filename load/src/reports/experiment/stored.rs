@@ -82,6 +82,10 @@ impl Experiment {
         // The option has 32 bits, so a seed of a foreign file may not fit.
         self.load.seed = self.load.seed.or_else(|| u32::try_from(baseline.seed).ok());
         if self.load.rates_per_s.is_empty() {
+            // The rate of the baseline must not count as a load that the user has chosen.
+            if self.is_comparison() && baseline.focus().is_some() {
+                self.load.arrivals = self.load.arrivals.or(Some(baseline.arrivals));
+            }
             self.load.rates_per_s = if self.is_comparison() && !baseline.levels.is_empty() {
                 baseline.levels.iter().map(|level| level.rate_per_s).collect()
             } else {

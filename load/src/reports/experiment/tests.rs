@@ -127,3 +127,18 @@ fn run_without_a_stored_experiment_gives_that_of_its_plan() {
         experiment(expected)
     );
 }
+
+#[test]
+fn split_has_constant_arrivals_unless_the_user_chooses_a_load() {
+    let mut experiment = Experiment::default();
+    assert_eq!(experiment.arrivals_of_comparison(), Arrivals::Poisson);
+    experiment.sides.focus = true;
+    assert_eq!(experiment.arrivals_of_comparison(), Arrivals::Constant);
+
+    let mut at_rate = experiment.clone();
+    at_rate.load.rates_per_s = vec![100.0];
+    experiment.load.arrivals = Some(Arrivals::Poisson);
+    for chosen in [at_rate, experiment] {
+        assert_eq!(chosen.arrivals_of_comparison(), Arrivals::Poisson);
+    }
+}

@@ -114,7 +114,7 @@ pub struct LoadArgs {
     #[arg(long, value_name = "D", value_parser = time)]
     warmup: Option<Duration>,
 
-    /// Distribution of arrival times [default: poisson]
+    /// Distribution of arrival times [default: poisson; with --split and without --rate, constant]
     #[arg(long, value_enum)]
     arrivals: Option<Spacing>,
 
