@@ -50,6 +50,8 @@ pub(super) fn parse(text: &str) -> Result<Table, Problem> {
     }
     // `user, password` has a space after each separator, which belongs to no value.
     let is_padded = names.iter().skip(1).any(|name| name.starts_with(' '));
+    let last_name = names.iter().rposition(|name| !name.trim().is_empty());
+    let named = last_name.map_or(0, |index| index + 1);
     let mut table = Table {
         columns: names
             .iter()
@@ -61,8 +63,8 @@ pub(super) fn parse(text: &str) -> Result<Table, Problem> {
     };
     while let Some((line, mut fields)) = rows.next()? {
         let name = |index: usize| names.get(index).map_or("", |name| name.trim());
-        let is_unnamed = |index: &usize| name(*index).is_empty() && !fields[*index].trim().is_empty();
-        let reason = match (0..fields.len()).find(is_unnamed) {
+        // pandas and R write their index without a name. Only values after the last name show a row that does not fit.
+        let reason = match (named..fields.len()).find(|index| !fields[*index].trim().is_empty()) {
             Some(index) => format!(
                 "column {} has no name in line {first_line}; begin the file with the names of all columns, and put \
                  values with a separator in double quotes",
@@ -267,6 +269,7 @@ mod tests {
             "# Exported on 4 March; by \"ann\n#\n\n# Two, or, three\n# rows\nuser,note\nann,\"a, \"\"b\"\"; c\"\nbo,\n",
             "# Exported;\r\nuser;note\r\nann;\"a, \"\"b\"\"; c\"\r\nbo;\r\n",
             "```csv\nuser,note\nann,\"a, \"\"b\"\"; c\"\nbo,\n```\n",
+            ",user,note\n0,ann,\"a, \"\"b\"\"; c\"\n1,bo,\n",
             ",user, note\n, ann, \"a, \"\"b\"\"; c\"\n, bo, \n",
         ] {
             let column =
