@@ -90,8 +90,8 @@ pub struct LoadArgs {
     #[command(flatten)]
     call: CallArg,
 
-    /// Send the setup and each operation one time, and show requests, responses and captures, without secrets. Nothing
-    /// is measured or stored
+    /// Send the setup and each operation one time, and show requests, responses and captures with their values. Only
+    /// recognized secrets are hidden. Nothing is measured or stored
     #[arg(long)]
     once: bool,
 
