@@ -16,10 +16,9 @@ mod stage;
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use cleave_load_generator::open_loop::OpenLoopPlan;
-use cleave_load_generator::progress::{Event, Sink};
-use cleave_load_generator::stop::Stop;
+use cleave_load_generator::progress::Event;
 use cleave_protocol::HandlerName;
 
 use self::blocks::{Blocks, NodeBlocks};
@@ -29,6 +28,7 @@ use crate::node::lease::Lease;
 use crate::node::policies::FallbackCounter;
 use crate::node::query_counter::QueryCounts;
 use crate::node::side::Side;
+use crate::node::sides::Sides;
 use crate::reports::focus::Focus;
 use crate::reports::plan::{ComparisonPlan, Load, Stage};
 use crate::reports::report::Report;
@@ -77,15 +77,25 @@ impl Compare {
     pub async fn focus_on_moved_handlers(
         &mut self,
         named: &[HandlerName],
-        stop: &Stop,
-        sink: &Sink,
+        lease: &Lease,
     ) -> anyhow::Result<()> {
-        sink(&Event::Phase(
-            "finding the operations that use the moved handlers".to_owned(),
-        ));
+        let Lease { stop, sink, .. } = lease;
+        let driver = Driver::new(&self.options, stop, sink).await?;
+        let threads = driver.threads * self.sides.len();
+        driver
+            .work
+            .set_up_threads(self.options.users, threads, stop, sink)
+            .await?;
+
+        // The operations can write, so no handler of the operator may get them.
         let began = Instant::now();
+        let mut sides = Sides::new(lease, &driver.api, &self.sides).await?;
+        driver.phase(format!("starting {} sides", self.sides.len()));
+        ensure!(sides.start().await?, "stopped before the first measurement");
+
+        driver.phase("finding the operations that use the moved handlers".to_owned());
         let found = stop
-            .or_stopped(Focus::find(&self.options, &self.sides, named))
+            .or_stopped(Focus::find(&self.options, &self.sides, named, &sides.token(0)))
             .await;
         let mut focus = found.context("stopped before the first measurement")??;
 

@@ -23,7 +23,7 @@ use self::injection::{Injection, RECOVERY_MIN};
 pub use self::planning::RATE_MAX;
 use self::side_run::SideRun;
 use crate::experiments::driver::Driver;
-use crate::experiments::run::{Options, check_thresholds};
+use crate::experiments::run::{Options, check_thresholds, mark_stopped};
 use crate::node::api::Api;
 use crate::node::lease::Lease;
 use crate::node::sides::Sides;
@@ -46,13 +46,13 @@ pub async fn add_to(report: &mut Report, options: &Options, plan: FaultPlan, lea
         Ok(benefits) => {
             report.resilience = benefits.resilience;
             report.notes.extend(benefits.notes);
-            report.notes.extend(
-                benefits
-                    .interrupted
-                    .then(|| "the faults were cut short".to_owned()),
-            );
+            if benefits.interrupted {
+                mark_stopped(report);
+                report.notes.push("the faults were cut short".to_owned());
+            }
         }
         Err(_) if lease.stop.is_stopped() => {
+            mark_stopped(report);
             return report
                 .notes
                 .push("the run ended before its first fault".to_owned());

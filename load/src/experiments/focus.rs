@@ -1,6 +1,6 @@
 //! Finds the focus of a comparison.
 //!
-//! Each operation is sent a few times before the comparison, and its traces show the handlers that it uses. The other
+//! Each operation is sent a few times to the base side, and its traces show the handlers that it uses. The other
 //! operations keep a small share of the mix, because they can create the data that the former need.
 
 use std::collections::BTreeSet;
@@ -13,9 +13,10 @@ use cleave_load_model::schedule::splitmix64;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::traces::TraceDetail;
 use cleave_report::format;
+use http::HeaderValue;
 
 use crate::experiments::once;
-use crate::experiments::run::{Options, prepare};
+use crate::experiments::run::{Options, target_of, workload};
 use crate::experiments::runs::calls::perform;
 use crate::node::api::Api;
 use crate::node::side::Side;
@@ -54,15 +55,20 @@ pub struct NotReached {
 
 impl Focus {
     /// Finds the operations that use the moved handlers. Those are the `named` ones, if there are any. Fails if
-    /// there is no such operation.
-    pub async fn find(options: &Options, sides: &[Side], named: &[HandlerName]) -> anyhow::Result<Self> {
+    /// there is no such operation. `base` is the token of the side that gets the requests.
+    pub async fn find(
+        options: &Options,
+        sides: &[Side],
+        named: &[HandlerName],
+        base: &HeaderValue,
+    ) -> anyhow::Result<Self> {
         let api = Api::new(&options.server);
         let deployed = api.placement().await.context("read the placement")?.handlers;
         let candidates = deployed
             .into_keys()
             .filter(|handler| named.is_empty() || named.contains(handler));
         let handlers = moved(sides, &Vec::from_iter(candidates));
-        let trials = try_operations(&api, options).await?;
+        let trials = try_operations(&api, options, base).await?;
         let focus = Self::new(&options.scenario, handlers, &trials);
         if focus.operations.is_empty() {
             bail!(NotReached {
@@ -140,13 +146,13 @@ fn moved(sides: &[Side], deployed: &[HandlerName]) -> Vec<HandlerName> {
 }
 
 /// Sends each operation several times and reads its traces.
-async fn try_operations(api: &Api, options: &Options) -> anyhow::Result<Vec<Trial>> {
+async fn try_operations(api: &Api, options: &Options, side: &HeaderValue) -> anyhow::Result<Vec<Trial>> {
     let operations = &options.scenario.operations;
     let mut trials = vec![Trial::default(); operations.len()];
     if api.status().await.context("read the status")?.sampling == "off" {
         return Ok(trials);
     }
-    let work = prepare(options).await?.work;
+    let work = workload(options, target_of(options, Some(side)).await?).await?;
     let mut sent = Vec::new();
     let indexes = (0..TRIALS).flat_map(|_| 0..operations.len());
     for (user, index) in (FIRST_USER..).zip(indexes) {
@@ -155,7 +161,7 @@ async fn try_operations(api: &Api, options: &Options) -> anyhow::Result<Vec<Tria
         sent.extend(traces.map(|traces| (index, traces)));
         tokio::time::sleep(PAUSE * operation.steps.len() as u32).await;
     }
-    refuse_failing_operations(options, &sent.iter().map(|(index, _)| *index).collect()).await?;
+    refuse_failing_operations(options, side, &sent.iter().map(|(index, _)| *index).collect()).await?;
 
     let deadline = Instant::now() + WAIT_MAX;
     for (index, ids) in sent {
@@ -177,14 +183,18 @@ async fn try_operations(api: &Api, options: &Options) -> anyhow::Result<Vec<Tria
 
 /// Fails if an operation has never succeeded, because it would spoil the whole comparison. `succeeded` has the indices
 /// of the others.
-async fn refuse_failing_operations(options: &Options, succeeded: &BTreeSet<usize>) -> anyhow::Result<()> {
+async fn refuse_failing_operations(
+    options: &Options,
+    side: &HeaderValue,
+    succeeded: &BTreeSet<usize>,
+) -> anyhow::Result<()> {
     let Scenario { name, operations, .. } = &options.scenario;
     if succeeded.len() == operations.len() {
         return Ok(());
     }
 
     // One user sends all operations here, so that each finds what the earlier ones have created.
-    let report = once::run(options.clone()).await?;
+    let report = once::run_on(options.clone(), Some(side)).await?;
     let mut failed = (0..)
         .zip(operations)
         .filter(|(index, _)| !succeeded.contains(index));

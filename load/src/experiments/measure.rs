@@ -17,7 +17,7 @@ use self::plans::SingleLoad;
 use crate::experiments::compare::{self, Compare};
 use crate::experiments::focus::NotReached;
 use crate::experiments::once::{self, OnceReport};
-use crate::experiments::run::{self, Options, active_faults};
+use crate::experiments::run::{self, Options, active_faults, mark_stopped};
 use crate::experiments::runs::calls;
 use crate::experiments::verify::report::VerifyReport;
 use crate::experiments::verify::{self, Verify};
@@ -53,6 +53,8 @@ pub struct Setting {
     pub has_proposed_requests: bool,
     /// True if the target is a demo shop that runs only for this.
     pub is_demo: bool,
+    /// True if the target is a temporary node with files of the user.
+    pub is_of_files: bool,
     /// Largest number of child processes that the node starts.
     pub children_max: usize,
 }
@@ -154,10 +156,11 @@ async fn measure(experiment: &Experiment, setting: &Setting, lease: &Lease) -> a
     }));
     if let Some(plan) = &mut report.plan {
         plan.demo = setting.is_demo;
+        plan.of_files = setting.is_of_files;
     }
 
     if !report.interrupted && report.has_traces() {
-        report.operation_calls = calls::count(options, !setting.sides.is_empty(), &lease.stop).await;
+        report.operation_calls = calls::count(options, experiment.is_unloaded(), lease).await;
     }
     report.changes = lease.changes().await;
     if report.ended_by().is_some() {
@@ -204,8 +207,11 @@ async fn add_benefits(
     let Some(choice) = &experiment.faults else {
         return;
     };
-    if !experiment.is_comparison() || lease.stop.is_stopped() {
+    if !experiment.is_comparison() {
         return;
+    }
+    if lease.stop.is_stopped() {
+        return mark_stopped(report);
     }
 
     // A repeated run has none in its plan if it was stopped before them.
@@ -218,7 +224,10 @@ async fn add_benefits(
     for answer in report.latency_answers() {
         (lease.sink)(&Event::Notice(answer));
     }
+    // What is stored now remains if the process is killed during the faults.
+    report.interrupted = true;
     before_faults(report);
+    report.interrupted = false;
 
     Box::pin(faults::add_to(report, &setting.options, plan, lease)).await;
     report.changes = lease.changes().await;
@@ -274,9 +283,7 @@ async fn compare_costs(experiment: &Experiment, setting: &Setting, lease: &Lease
     if sides.has_focus() {
         // Replicas of a monolith move all handlers, but the question is still about the split ones.
         let named = if sides.named.is_empty() { &sides.split[..] } else { &[] };
-        compare
-            .focus_on_moved_handlers(named, &lease.stop, &lease.sink)
-            .await?;
+        compare.focus_on_moved_handlers(named, lease).await?;
     }
 
     // A start page often calls nobody, and then shows only the way from the ingress.

@@ -1,13 +1,14 @@
 //! Sends the setup and each operation of a scenario one time, as the first user of a run does, and describes the steps.
 //!
-//! The description is short, and has no secrets and no control characters. A secret of any step is hidden in all of them.
+//! The description is short, and has no recognized secrets and no control characters. Other values are shown, because
+//! its reader checks them. A secret of any step is hidden in all of them.
 //! Secrets are hidden in the data before it becomes a line, because one can equal a word of the description.
 
 use std::sync::LazyLock;
 use std::time::Instant;
 
 use cleave_common::characters::is_unsafe;
-use cleave_load_generator::client::{Failure, Target, describe_status};
+use cleave_load_generator::client::{Failure, describe_status};
 use cleave_load_generator::session::Session;
 use cleave_load_generator::transcript::{SentStep, Transcript};
 use cleave_load_model::scenario::{Operation, Scenario};
@@ -15,11 +16,11 @@ use cleave_load_model::schedule::{Arrival, splitmix64};
 use cleave_load_model::secrets::{REDACTED, Secrets, hide_in_json, is_secret_name};
 use cleave_protocol::api::problem::Problem;
 use cleave_report::format;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue};
 use regex::{Captures, Regex};
 use serde::Serialize;
 
-use super::run::{Options, workload};
+use super::run::{Options, target_of, workload};
 
 /// Longest line of a step that succeeded, in columns.
 const WIDTH_MAX: usize = 200;
@@ -95,11 +96,16 @@ impl ShownStep {
 }
 
 /// Sends the steps. Fails if the reason is not one of them.
-pub async fn run(mut options: Options) -> anyhow::Result<OnceReport> {
+pub async fn run(options: Options) -> anyhow::Result<OnceReport> {
+    run_on(options, None).await
+}
+
+/// Does the same on the side with this token, if there is one.
+pub(super) async fn run_on(mut options: Options, side: Option<&HeaderValue>) -> anyhow::Result<OnceReport> {
     options.scenario.retries = 0;
     let scenario = &options.scenario;
     let transcript = Transcript::default();
-    let mut target = Target::resolve(&options.target).await?;
+    let mut target = target_of(&options, side).await?;
     target.transcript = Some(transcript.clone());
     let error = match workload(&options, target).await {
         Ok(work) => {

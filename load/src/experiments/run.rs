@@ -16,6 +16,7 @@ use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::Arrivals;
 use cleave_load_model::secrets;
 use cleave_protocol::api::experiments::{ExperimentKind, NewExperiment};
+use http::HeaderValue;
 
 use crate::experiments::driver::Driver;
 use crate::node::api::Api;
@@ -102,6 +103,7 @@ impl RunPlan {
             target: options.target.clone(),
             server: options.server.server().to_owned(),
             demo: false,
+            of_files: false,
             scenario: redacted.toml,
             secrets: redacted.names,
             arrivals: options.arrivals,
@@ -167,6 +169,13 @@ pub async fn prepare(options: &Options) -> anyhow::Result<Prepared> {
     Ok(Prepared { work, machine })
 }
 
+/// Resolves the target. With the token of a `side`, all requests go to that side.
+pub(super) async fn target_of(options: &Options, side: Option<&HeaderValue>) -> anyhow::Result<Target> {
+    let mut target = Target::resolve(&options.target).await?;
+    target.side = side.cloned();
+    Ok(target)
+}
+
 /// Finds the methods and variable values of the scenario at a target, and sends the setup of the first user.
 pub(super) async fn workload(options: &Options, target: Target) -> anyhow::Result<Workload> {
     Workload::bind_by_reflection(&options.scenario, &target).await?;
@@ -215,11 +224,15 @@ pub(crate) fn check_thresholds(report: &mut Report, thresholds: &[Threshold]) {
         }
         report.thresholds.extend(checked);
     }
-    for checked in report
-        .thresholds
-        .iter_mut()
-        .filter(|checked| checked.held && report.interrupted)
-    {
+    if report.interrupted {
+        mark_stopped(report);
+    }
+}
+
+/// Marks a run as cut short, and so its thresholds as missed.
+pub(super) fn mark_stopped(report: &mut Report) {
+    report.interrupted = true;
+    for checked in report.thresholds.iter_mut().filter(|checked| checked.held) {
         checked.held = false;
         checked.found.push_str(", but the run was cut short");
     }

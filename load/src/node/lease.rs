@@ -14,6 +14,7 @@ use cleave_protocol::api::endpoints;
 use cleave_protocol::api::experiments::{
     Experiment, ExperimentKind, ExperimentProgress, LEASE_MS, NewExperiment, OutsideChange, Overlay, Side,
 };
+use http::HeaderValue;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
@@ -149,6 +150,19 @@ impl Lease {
             Err(error) if self.is_undisturbed().await => Err(error.into()),
             Err(_) => Ok(None),
         }
+    }
+
+    /// Returns the token of the side that has started first. A plain load test has no sides.
+    pub(crate) async fn base_side(&self) -> anyhow::Result<Option<HeaderValue>> {
+        if self.shared.kind == ExperimentKind::LoadTest {
+            return Ok(None);
+        }
+
+        let sides = self.shared.api.fetch(&endpoints::SIDES.at(self.id())).await?;
+        let base = sides.items.into_iter().next().context("find the base side")?;
+        let mut token = HeaderValue::try_from(base.token).context("read the token of a side")?;
+        token.set_sensitive(true);
+        Ok(Some(token))
     }
 
     /// Waits until every handler of a side serves. Returns `None` if the stop came first.

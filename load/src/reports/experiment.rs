@@ -146,12 +146,15 @@ impl SideChoice {
 }
 
 impl Experiment {
+    /// Returns true if the experiment measures the cost of a split, and the user has chosen no load.
+    pub fn is_unloaded(&self) -> bool {
+        self.sides.has_focus() && self.kind == Kind::Steady && self.load.rates_per_s.is_empty()
+    }
+
     /// Returns the arrivals of a comparison. Unless the user chooses a load, the cost of a split is that of an operation
     /// which waits for no other. Random overlaps would only make it less precise.
     pub fn arrivals_of_comparison(&self) -> Arrivals {
-        let is_unloaded =
-            self.sides.has_focus() && self.kind == Kind::Steady && self.load.rates_per_s.is_empty();
-        let usual = if is_unloaded { Arrivals::Constant } else { Arrivals::default() };
+        let usual = if self.is_unloaded() { Arrivals::Constant } else { Arrivals::default() };
         self.load.arrivals.unwrap_or(usual)
     }
 

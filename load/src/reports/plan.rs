@@ -36,6 +36,9 @@ pub struct RunPlan {
     /// True if the target was a demo shop that ran only for this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub demo: bool,
+    /// True if the target was a temporary node with files of the user.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub of_files: bool,
     /// The scenario as TOML, with `[redacted]` in place of secret values.
     pub scenario: String,
     /// Names of the replaced values, such as `password`.

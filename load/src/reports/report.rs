@@ -71,7 +71,7 @@ pub const EXIT_WORSE_THAN_BASELINE: u8 = 5;
 /// Exit code of a command that has found other answers in another placement.
 pub const EXIT_DIFFERENCES: u8 = 6;
 /// Sampling mode in a report if the target is no Cleave with a known API.
-pub(crate) const UNKNOWN_SAMPLING: &str = "unknown";
+pub const UNKNOWN_SAMPLING: &str = "unknown";
 
 /// Report of one run or comparison.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

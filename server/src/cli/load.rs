@@ -68,7 +68,7 @@ pub async fn run(args: LoadArgs) -> ExitCode {
 async fn execute(mut args: LoadArgs) -> Result<ExitCode, Error> {
     let execution = match args.command.take() {
         None => args.into_execution(),
-        Some(LoadCommand::Repeat(repeat)) => repeat.into_execution(args.server)?,
+        Some(LoadCommand::Repeat(repeat)) => repeat.into_execution(args.server).await?,
         Some(LoadCommand::Job) => return Box::pin(job::run()).await,
         Some(LoadCommand::Scenario(command)) => return command.run().await.map(|()| ExitCode::SUCCESS),
         Some(LoadCommand::Runs(command)) => return command.run().map(|()| ExitCode::SUCCESS),

@@ -90,10 +90,11 @@ fn modes_use_the_setup_over_https_and_store_no_secret() {
         refused.contains("rows.csv") && refused.contains("--scenario"),
         "{refused}"
     );
-    assert_all_succeeded(&cleave(
-        folder,
-        "load repeat last --scenario scenario.toml --json -",
-    ));
+    let repeat = format!(
+        "load repeat last --scenario scenario.toml --json - --server {}",
+        home.url()
+    );
+    assert_all_succeeded(&cleave(folder, &repeat));
     let stored = cleave(folder, "load show last --json").ok().stdout;
     assert!(
         stored.contains("[redacted]") && !stored.contains(SECRET),

@@ -3,9 +3,10 @@
 use std::process::Stdio;
 
 use cleave_common::test_seed::seeded_command;
+use cleave_protocol::api::endpoints;
 use serde_json::{Value, json};
 
-use crate::support::{CommandOutput, Home, cleave_in, wait_for};
+use crate::support::{CommandOutput, Home, cleave_in, finish, wait_for};
 
 /// A shop and a folder for runs.
 struct Bench {
@@ -88,7 +89,9 @@ fn run_is_stored_shown_repeated_and_deleted() {
     let shown = bench.load(&["show", "1"]).ok().stdout;
     assert!(shown.starts_with("run 1 `main`"), "{shown}");
 
-    let repeated = bench.load(&["repeat", "main", "--json", "-"]).json();
+    let repeated = bench
+        .load(&["repeat", "main", "--json", "-", "--server", &bench.home.url()])
+        .json();
     assert_eq!(repeated["plan"], report["plan"]);
     // The schedule is the same. How much of it is sent depends on the machine: a failed step ends its operation.
     let offered = |report: &Value| {
@@ -125,10 +128,51 @@ fn repetition_and_baseline_keep_the_options_of_their_run() {
     let second = bench.measure(&["--baseline", "last"], 3);
     assert_eq!(second["plan"], first["plan"]);
 
-    let third = bench.load(&["repeat", "2", "--json", "-"]).json();
+    let third = bench
+        .load(&["repeat", "2", "--json", "-", "--server", &bench.home.url()])
+        .json();
     assert_eq!(third["thresholds"][0]["threshold"], "p50<1ns");
     assert_eq!(third["experiment"]["checks"]["baseline"], "1");
     assert!(third["baseline"].is_object(), "{third}");
+}
+
+#[test]
+fn repetition_reaches_the_node_of_the_variable_and_names_its_address() {
+    let bench = Bench::start();
+    let copy = Home::shop().start();
+    let mut report = bench.measure(&["--rate=10", "--duration=500ms", "--warmup=0s"], 0);
+    let repeat = |run: &str| {
+        let mut command = seeded_command(env!("CARGO_BIN_EXE_cleave"));
+        command
+            .args(["load", "repeat", run, "--runs-dir=runs"])
+            .env("CLEAVE_SERVER", copy.url())
+            .current_dir(bench.directory.path())
+            .stdin(Stdio::null());
+        finish(&mut command).stderr
+    };
+    let notice = |home: &Home| format!("against http://{}.", home.ingress.address());
+    let calls = |home: &Home| -> u64 {
+        let handlers = home.api.fetch(&endpoints::HANDLERS).items;
+        let frontend = handlers
+            .iter()
+            .filter(|handler| handler.name.as_str() == "frontend");
+        frontend.map(|handler| handler.stats.calls).sum()
+    };
+
+    let before = [calls(&bench.home), calls(&copy)];
+    let said = repeat("1");
+    assert!(said.contains(&notice(&copy)), "{said}");
+    assert!(
+        calls(&bench.home) == before[0] && calls(&copy) > before[1],
+        "{said}"
+    );
+
+    // The report of another kind of server knows no sampling.
+    let file = bench.directory.path().join("run.json");
+    report["sampling"] = json!("unknown");
+    std::fs::write(&file, report.to_string()).unwrap();
+    let said = repeat("run.json");
+    assert!(said.contains(&notice(&bench.home)), "{said}");
 }
 
 #[test]

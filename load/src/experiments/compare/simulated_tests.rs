@@ -7,6 +7,7 @@ use cleave_load_generator::capacity::CapacityOutcome;
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::journal::Attempt;
 use cleave_load_generator::open_loop;
+use cleave_load_generator::progress::Sink;
 use cleave_load_generator::recorder::{Recorder, Sample};
 use cleave_load_generator::stop::{self, StopHandle};
 use cleave_load_generator::test_server::ClosedPort;

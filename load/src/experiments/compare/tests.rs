@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cleave_common::polling::eventually;
-use cleave_load_generator::stop;
+use cleave_load_generator::progress::Sink;
+use cleave_load_generator::stop::{self, Stop};
 use cleave_load_generator::test_server::shop_scenario;
 use cleave_load_generator::test_server::{Behaviour, ClosedPort, TestServer};
 use cleave_load_model::scenario::Scenario;

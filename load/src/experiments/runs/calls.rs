@@ -1,42 +1,50 @@
 //! Counts how often handlers call each other when an operation runs once.
 //!
 //! After a run, each operation is sent once more, by a new user and always with the same values. Its traces have every
-//! call. So the counts are exact: they depend neither on the load nor on other requests.
+//! call. So the counts are exact: they depend neither on the load nor on other requests. If the run has sides, the
+//! base gets the requests.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use cleave_load_generator::session::Session;
-use cleave_load_generator::stop::Stop;
 use cleave_load_generator::workload::Workload;
 use cleave_load_model::scenario::Operation;
 use cleave_protocol::{HandlerName, SpanKind, TraceId};
 
-use crate::experiments::run::{Options, prepare};
+use crate::experiments::run::{Options, target_of, workload};
 use crate::node::api::Api;
+use crate::node::lease::Lease;
 use crate::reports::calls::{EdgeCalls, OperationCalls};
 
 /// Selects the values of all variables.
 const DRAW: u64 = 0;
 /// Number of the first user. Higher than those of a run, which may have left something behind, such as a full cart.
 const FIRST_USER: u64 = 1_000_000;
-/// Time after which a server that limits its traces per second has forgotten those of the run. Sides have limits
-/// of their own.
+/// Time after which a server that limits its traces per second has forgotten those of the run.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Time limit for the traces to be complete.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Sends each operation once and counts its calls. An operation is missing if a request fails or has no complete trace.
-/// Returns nothing if `stop` comes first.
-pub async fn count(options: &Options, had_sides: bool, stop: &Stop) -> Vec<OperationCalls> {
-    let counted = stop.or_stopped(count_all(options, had_sides)).await;
+/// Returns nothing if the stop comes first. `was_unloaded` is true if the run has stayed below the limit of traces.
+pub async fn count(options: &Options, was_unloaded: bool, lease: &Lease) -> Vec<OperationCalls> {
+    let counted = lease
+        .stop
+        .or_stopped(count_all(options, was_unloaded, lease))
+        .await;
     counted.and_then(Result::ok).unwrap_or_default()
 }
 
-async fn count_all(options: &Options, had_sides: bool) -> anyhow::Result<Vec<OperationCalls>> {
+async fn count_all(
+    options: &Options,
+    was_unloaded: bool,
+    lease: &Lease,
+) -> anyhow::Result<Vec<OperationCalls>> {
     let api = Api::new(&options.server);
-    let work = prepare(options).await?.work;
-    if !had_sides {
+    let side = lease.base_side().await?;
+    let work = workload(options, target_of(options, side.as_ref()).await?).await?;
+    if !was_unloaded {
         tokio::time::sleep(PAUSE).await;
     }
 

@@ -261,12 +261,25 @@ impl LoadTests {
 
     /// Returns the stored runs, the newest first. Blocks on files.
     pub fn runs(&self) -> Result<Vec<LoadRun>, Error> {
-        Ok(self.store.list()?)
+        let mut runs = self.store.list()?;
+        for run in &mut runs {
+            run.interrupted &= !self.is_in_progress(run.id);
+        }
+        Ok(runs)
     }
 
     /// Reads the report of a stored run. Blocks on files.
     pub fn report(&self, id: u32) -> Result<Report, Error> {
-        Ok(self.store.read(id)?)
+        let mut report = self.store.read(id)?;
+        report.interrupted &= !self.is_in_progress(id);
+        Ok(report)
+    }
+
+    /// Returns true if the faults of a run are still being measured. Until then, its file says that it has ended early.
+    fn is_in_progress(&self, id: u32) -> bool {
+        let current = self.current.lock();
+        let test = current.as_ref().map(|current| &current.test);
+        test.is_some_and(|test| test.state == LoadTestState::Running && test.run == Some(id))
     }
 
     /// Compares a stored run with an earlier one. Blocks on files.

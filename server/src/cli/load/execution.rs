@@ -209,6 +209,7 @@ impl Execution {
             baseline_focus: baseline.and_then(|baseline| baseline.newest().focus().cloned()),
             has_proposed_requests: requests.is_proposed,
             is_demo: self.is_demo(),
+            is_of_files: self.has_own_node(),
             children_max: CHILDREN_MAX,
         })
     }

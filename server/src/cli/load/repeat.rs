@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cleave_config::CONFIG_BYTES_MAX;
 use cleave_load::experiments::job::Repetition;
+use cleave_load::node::api::Api;
 use cleave_load::reports::experiment::{Experiment, RequestChoice};
 use cleave_load::reports::plan::RunPlan;
+use cleave_load::reports::report::UNKNOWN_SAMPLING;
 use cleave_load_generator::progress::Event;
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::secrets;
@@ -14,6 +16,7 @@ use cleave_protocol::InvalidInput;
 
 use super::arg_values::url;
 use super::checks::CheckArgs;
+use super::default_target;
 use super::execution::{Execution, NodeKind};
 use super::output::OutputArgs;
 use super::saving::is_file;
@@ -42,11 +45,11 @@ pub(super) struct RepeatArgs {
     /// Number or name of the run, `last`, or a report that `--json` wrote
     run: String,
 
-    /// URL that receives the requests [default: that of the earlier run, or the ingress of another --server]
+    /// URL that receives the requests [default: the node, unless the earlier run has measured another kind of server]
     #[arg(long, value_name = "URL", value_parser = url)]
     target: Option<String>,
 
-    /// The node's address [default: that of the earlier run, even with CLEAVE_SERVER]
+    /// The node's address [default: CLEAVE_SERVER, or this project's node]
     #[arg(long, value_name = "URL", value_parser = client::server)]
     server: Option<String>,
 
@@ -66,32 +69,53 @@ pub(super) struct RepeatArgs {
 
 impl RepeatArgs {
     /// `usual_server` is the default of `--server`.
-    pub(super) fn into_execution(self, usual_server: String) -> Result<Execution, Error> {
+    pub(super) async fn into_execution(self, usual_server: String) -> Result<Execution, Error> {
+        let run = self.run;
+        let report = self.output.saving.folder.find(&run)?;
+        let names_place = self.shop.demo || self.target.is_some() || self.server.is_some();
+        if !names_place && report.plan.as_ref().is_some_and(|plan| plan.of_files) {
+            return Err(failed!(
+                "cannot repeat `{run}`: it has measured files in a temporary node; name them again: cleave compare \
+                 FILE… --baseline {run}"
+            ));
+        }
+
         let repetition = Repetition {
-            run: self.run,
+            run: run.clone(),
             requests: RequestChoice {
                 file: self.scenario,
                 ..RequestChoice::default()
             },
             checks: self.checks.into(),
         };
-        let mut execution = execution(repetition, usual_server, self.output)?;
+        let server = self.server.clone().unwrap_or(usual_server);
+        let mut execution = execution(repetition, server, self.output)?;
         let (plan, _) = execution.repeated.as_ref().expect("a repetition has a plan");
-
-        if self.shop.demo || (plan.demo && self.target.is_none() && self.server.is_none()) {
+        if self.shop.demo || (plan.demo && !names_place) {
             execution.node = NodeKind::Demo;
+            return Ok(execution);
         }
-        // The addresses of a demo shop are gone, so the usual defaults remain.
-        if !plan.demo {
-            // Another node has another ingress.
-            let is_same_node = self.server.as_ref().is_none_or(|server| *server == plan.server);
-            execution.origin = is_same_node.then(|| plan.target.clone());
-            execution.server.clone_from(&plan.server);
-        }
-        execution.origin = self.target.or(execution.origin);
-        execution.server = self.server.unwrap_or(execution.server);
+
+        let was_other_server = report.sampling == UNKNOWN_SAMPLING;
+        let names_other_node = self.server.is_some_and(|server| server != plan.server);
+        let target = match self.target {
+            Some(target) => target,
+            None if was_other_server && !names_other_node => plan.target.clone(),
+            None => target_at(&execution.server, plan).await?,
+        };
+        execution.sink()(&Event::Notice(format!("Repeating `{run}` against {target}.")));
+        execution.origin = Some(target);
         Ok(execution)
     }
+}
+
+/// Returns the target of a plan if it leads to this node, as a proxy may. Otherwise returns the node's ingress.
+async fn target_at(server: &str, plan: &RunPlan) -> Result<String, Error> {
+    let api = Api::new(&client::for_server(server));
+    if api.check_target(&plan.target).await.is_ok() {
+        return Ok(plan.target.clone());
+    }
+    default_target(server).await
 }
 
 /// Returns the execution that repeats a run on the node at `server`.

@@ -205,6 +205,16 @@ fn requests_of_a_baseline_are_not_blamed_for_a_broken_module() {
         "kiosk.wasm pricing.wasm --rate 20 --duration 1s --name before",
     ));
 
+    let mut repeat = workspace.command(&["load", "repeat", "before"]);
+    repeat
+        .env("HOME", workspace.temporary())
+        .env_remove("XDG_STATE_HOME");
+    let refused = finish(&mut repeat).failed(1).stderr;
+    assert!(
+        refused.contains("cleave compare FILE… --baseline before"),
+        "{refused}"
+    );
+
     let broken = finish(&mut compare(&workspace, "kiosk.wasm --baseline before")).failed(1);
     assert!(
         broken.stderr.contains("look for a change in the modules"),

@@ -6,8 +6,8 @@ use cleave_protocol::api::experiments::Side;
 use cleave_protocol::api::{Page, endpoints};
 
 use super::figures::SCENARIO;
-use super::{read_report, start_load};
-use crate::support::{Home, Req, wait_for};
+use super::{read_report, start_load, wait_for_progress};
+use crate::support::{Home, Req, cleave_in, send_signal, wait_for};
 
 #[test]
 fn client_sees_no_failure_while_the_sides_of_a_comparison_suffer_their_faults() {
@@ -49,5 +49,46 @@ fn client_sees_no_failure_while_the_sides_of_a_comparison_suffer_their_faults() 
         faults.iter().all(|fault| fault["failed"].as_u64() > Some(0)),
         "{screen}"
     );
+    assert_eq!(report["interrupted"], false);
     assert_eq!(side_ids.len(), 2, "the faults use the sides of the comparison");
+}
+
+#[test]
+fn comparison_calls_no_handler_of_the_operator_and_is_incomplete_until_its_faults_end() {
+    let home = Home::shop().start();
+    std::fs::write(home.folder().join("requests.toml"), SCENARIO).unwrap();
+    let calls = || -> u64 {
+        let handlers = home.api.fetch(&endpoints::HANDLERS).items;
+        handlers.iter().map(|handler| handler.stats.calls).sum()
+    };
+    let listed = || {
+        cleave_in(&home.folder(), &["load", "ls", "--runs-dir=runs"])
+            .ok()
+            .stdout
+    };
+
+    let before = calls();
+    let arguments = "--scenario requests.toml --split cart --faults --rate 20 --duration 1s";
+    let mut load = start_load(&home, arguments);
+    wait_for_progress(&home, "without a fault");
+    // A process that is killed now leaves this.
+    assert!(listed().contains("ended early"));
+
+    send_signal(load.id(), libc::SIGINT);
+    let (_, screen) = load.wait_exit();
+    let report = read_report(&home, &screen);
+    assert!(
+        report["interrupted"] == true && screen.contains("Stopped early"),
+        "{screen}"
+    );
+    assert!(listed().contains("ended early"));
+    assert_eq!(calls(), before);
+
+    let plain = "--scenario requests.toml --rate 10 --duration 500ms --warmup 0s";
+    let (_, screen) = start_load(&home, plain).wait_exit();
+    assert!(report["operation_calls"][1].is_object(), "{report}");
+    assert_eq!(
+        report["operation_calls"],
+        read_report(&home, &screen)["operation_calls"]
+    );
 }
