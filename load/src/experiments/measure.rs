@@ -238,7 +238,7 @@ async fn send_load(experiment: &Experiment, setting: &Setting, lease: &Lease) ->
         return plan.repeat(setting.options.clone(), lease).await;
     }
     if experiment.is_comparison() {
-        return compare_costs(experiment, setting, lease).await;
+        return Box::pin(compare_costs(experiment, setting, lease)).await;
     }
     if let Some(plan) = experiment.scale_plan(setting.children_max) {
         return scale::run(&setting.options, &plan, lease).await;
