@@ -528,7 +528,7 @@ impl Report {
             EXIT_DIFFERENCES
         } else if is_dead && !self.interrupted {
             1
-        } else if self.generator.limited {
+        } else if self.generator.limited && self.ended_by().is_none() {
             4
         } else if self.thresholds.iter().any(|threshold| !threshold.held) {
             3
