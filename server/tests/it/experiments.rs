@@ -145,7 +145,7 @@ fn sides_of_a_killed_generator_end_with_its_lease() {
         &home,
         "--target /cart --compare side.toml,side.toml+3ms --rate 10 --duration 1h",
     );
-    wait_for_progress(&home, "round 1");
+    wait_for_progress(&home, "round ");
 
     let status = run(&home, "status").ok().stdout;
     assert!(
@@ -181,7 +181,7 @@ fn killed_node_starts_without_the_experiment() {
     let mut home = Home::shop().start();
     let before = home.placement().desired;
     let mut load = start_load(&home, &format!("{LONG_COMPARISON} --delay 3ms"));
-    wait_for_progress(&home, "round 1");
+    wait_for_progress(&home, "round ");
 
     home.kill();
     let (status, output) = load.wait_exit();
@@ -212,7 +212,7 @@ fn dropped_file_ends_a_comparison_and_is_listed_by_a_load_test() {
     let warnings = |output: &str| read_report(&home, output)["summary"]["warnings"].to_string();
 
     let mut comparison = start_load(&home, LONG_COMPARISON);
-    wait_for_progress(&home, "round 1");
+    wait_for_progress(&home, "round ");
     drop_file(b'a');
     let (status, output) = comparison.wait_exit();
     assert_eq!(status.code(), Some(1), "{output}");
