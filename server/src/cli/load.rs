@@ -51,11 +51,10 @@ enum LoadCommand {
     Repeat(Box<RepeatArgs>),
     /// Write a scenario from a HAR file, `curl` commands or a node
     Scenario(scenario::ScenarioArgs),
-    /// Run the job on standard input. The API of a node starts this
-    #[command(hide = true)]
-    Job,
     #[command(flatten)]
     Runs(RunsCommand),
+    /// Run an experiment from standard input; only a node's API uses this
+    Job,
 }
 
 /// Runs the command.
