@@ -128,6 +128,12 @@ async fn read_other_reports(page: &mut Page, home: &Home) {
     page.click("[data-action='start-load']").await;
     let error = page.text(".load-form [role='alert']").await;
     assert!(error.contains("for scale: write HANDLER=N"), "{error}");
+    // The browser logs every refused request.
+    let logged = page.take_console_errors().await;
+    assert!(
+        matches!(&logged[..], [refusal] if refusal.contains("status of 400")),
+        "{logged:?}"
+    );
 
     page.type_into("[name='scale']", "nobody=2").await;
     page.click("[data-action='start-load']").await;
