@@ -83,6 +83,8 @@ pub struct StoredMove {
     pub from: EngineAddress,
     pub to: EngineAddress,
     pub is_complete: bool,
+    /// Distinguishes moves between the same engines.
+    batch_id: u64,
 }
 
 /// Reads the moves of a data directory, whose node may be running.
@@ -91,6 +93,7 @@ pub fn stored_moves(data: &Path) -> std::result::Result<BTreeMap<QueueName, Stor
         from: record.from,
         to: record.to,
         is_complete: record.is_complete,
+        batch_id: record.id,
     };
     let records = MOVES.read(data)?.unwrap_or_default().into_iter();
     Ok(records.map(|(queue, record)| (queue, to_move(record))).collect())

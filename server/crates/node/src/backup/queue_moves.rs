@@ -9,23 +9,16 @@ use cleave_protocol::format::shell_word;
 use super::archive::Gap;
 use crate::origin::Origin;
 
-/// Returns the moving queues whose messages a restore would not find. `copies` has the records from before the snapshots.
+/// Returns the queues that were moving when the snapshots began. `copies` has the records from before them.
 pub(super) fn moving(data: &Path, copies: &Path) -> Vec<Gap> {
     // A damaged file is a gap itself.
     let before = stored_moves(copies).unwrap_or_default();
     let mut moves = stored_moves(data).unwrap_or_default();
-    moves.retain(|queue, now| match before.get(queue) {
-        // What is still on the server goes into a later `queue.db` than that of this backup.
-        Some(then) if (&then.from, &then.to) == (&now.from, &now.to) => {
-            !then.is_complete && then.to == EngineAddress::Sqlite
-        }
-        // The move has begun meanwhile.
-        _ => true,
-    });
+    moves.retain(|queue, now| !now.is_complete || before.get(queue) != Some(&*now));
 
     let gap = |queue| {
         let reason = format!(
-            "the queue `{queue}` moves, so a restore can lack some of its messages; make another backup when \
+            "the queue `{queue}` moves, so a restore can double or lose its messages; make another backup when \
              `cleave queue move {queue}` has ended"
         );
         Gap::new(&format!("a settled state of the queue {queue}"), reason)
