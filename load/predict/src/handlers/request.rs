@@ -201,7 +201,13 @@ impl Request {
 
     /// Returns the durations without the round trips of the remote calls that `is_local` selects.
     pub fn without_round_trips(&self, is_local: impl Fn(&Call) -> bool) -> Replayed {
-        let extra = |call: &Call| if call.is_remote && is_local(call) { -(call.round_trip_ns as f64) } else { 0.0 };
+        let extra = |call: &Call| {
+            if call.is_remote && is_local(call) {
+                -(call.round_trip_ns as f64)
+            } else {
+                0.0
+            }
+        };
         let extras: Vec<f64> = self.calls().map(extra).collect();
         self.replay(1.0, &extras)
     }
