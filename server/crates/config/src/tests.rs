@@ -252,7 +252,7 @@ retention = "1MiB"
 concurrency = 4
 "#;
     insta::assert_snapshot!(problems(text), @r#"
-    line 2: `placement.mod` = "apart": unknown key; known keys: `mode`, `groups`, `transport`, `delay`, `jitter`, `loss`, `bandwidth`; did you mean `mode`?
+    line 2: `placement.mod`: unknown key; known keys: `mode`, `groups`, `transport`, `delay`, `jitter`, `loss`, `bandwidth`; did you mean `mode`?
     line 3: `placement.mode` = "appart": expected "together" or "apart" or "groups" or "monolith" or "split"; did you mean `apart`?
     line 4: `placement.groups` = "Email": `Email` is not a handler name: use a to z, 0 to 9 and `-`, starting with a letter, at most 63 characters
     line 4: `placement.groups` = "ad": expected an array of names, e.g. [["cart", "checkout"]]
@@ -261,7 +261,7 @@ concurrency = 4
     line 8: `handler.catalog.memory` = "64": not a size; write a whole number and its unit, e.g. `64MiB` or `1GiB`
     line 9: `handler.catalog.instances` = 0: expected a whole number, 1 to 1000
     line 10: `handler.catalog.timeout` = "10": not a duration; write a number and its unit, e.g. `10s` or `500ms`
-    line 11: `handler.catalog.colour` = "red": unknown key; known keys: `replicas`, `affinity`, `machines`, `memory`, `tables`, `host_call_bytes`, `instances`, `concurrency`, `policy`, `instance_calls`, `warm`, `timeout`, `max_wait`, `keep_prefix`, `private`, `interfaces`, `queues`, `topics`, `hosts`, `temp_folder`, `data_folder`, `sockets`, `databases`, `settings`, `secrets`, `files`, `wit`
+    line 11: `handler.catalog.colour`: unknown key; known keys: `replicas`, `affinity`, `machines`, `memory`, `tables`, `host_call_bytes`, `instances`, `concurrency`, `policy`, `instance_calls`, `warm`, `timeout`, `max_wait`, `keep_prefix`, `private`, `interfaces`, `queues`, `topics`, `hosts`, `temp_folder`, `data_folder`, `sockets`, `databases`, `settings`, `secrets`, `files`, `wit`
     line 13: `handler.queue`: `queue` is a reserved name; choose another name for the handler
     line 16: `edge."checkout shop:email/email"`: not an edge; write `CALLER -> CALLEE` or `CALLER -> INTERFACE`, such as `checkout -> email`
     line 20: `edge."checkout -> shop:email/email".via` = "mail": expected "call" or "queue"; did you mean `call`?
@@ -269,7 +269,7 @@ concurrency = 4
     line 27: `ingress.listen` = "0.0.0.0": not an address with a port; write it as `127.0.0.1:8080`
     line 28: `ingress.certificate` = "tls.crt": `certificate` and `key` belong together; set both
     line 29: `ingress.proxies` = "10.0.0.0/99": not an address or a network; write it as `10.0.0.5` or `10.0.0.0/8`
-    line 30: `ingress.timeot` = "3s": unknown key; known keys: `root`, `listen`, `certificate`, `key`, `proxies`, `timeout`, `max_body`, `origins`, `routes`, `static`; did you mean `timeout`?
+    line 30: `ingress.timeot`: unknown key; known keys: `root`, `listen`, `certificate`, `key`, `proxies`, `timeout`, `max_body`, `origins`, `routes`, `static`; did you mean `timeout`?
     line 33: `ui.listen` = 7070: expected a string in quotes, found an integer
     line 36: `traces.sampling` = "often": `often` is not a sampling mode: write `all`, `off` or a rate such as `100/s`
     line 37: `traces.retention` = "1MiB": out of range; write 16MiB to 1TiB
@@ -479,6 +479,23 @@ fn reads_settings_from_their_sources() {
             ("path", path.as_str(), false)
         ]
     );
+}
+
+#[test]
+fn secret_in_a_wrong_place_is_not_quoted() {
+    for line in [
+        "secrets = 'hunter2'",
+        "secrets = ['KEY=hunter2']",
+        "secrets = [{ name = 'key', value = 'hunter2' }]",
+        "settings = ['PASSWORD=hunter2']",
+        "secret = 'hunter2'",
+    ] {
+        let message = problems(&format!("[handler.greeter]\n{line}\n"));
+        assert!(
+            message.contains("line 2: `handler.greeter.se") && !message.contains("hunter2"),
+            "{message}"
+        );
+    }
 }
 
 #[test]

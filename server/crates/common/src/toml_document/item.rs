@@ -117,15 +117,19 @@ impl<'r, 'i> Item<'r, 'i> {
         Some(value)
     }
 
-    /// Returns the table, and reports any other value.
+    /// Returns the table, and reports any other value. The report does not quote that, because it can have the secrets
+    /// that belong into the table.
     pub fn section(&self) -> Option<Section<'r, 'i>> {
-        let table = self.value().as_table();
-        match (table, &self.position.owner) {
-            (Some(_), _) => {}
-            (None, Some(_)) => self.report("expected a table"),
-            (None, None) => self.report(format!("expected a table, `[{}]`", self.position.key)),
+        if let Some(table) = self.value().as_table() {
+            return Some(Section::new(self.position.clone(), table));
         }
-        Some(Section::new(self.position.clone(), table?))
+
+        let reason = match self.position.owner {
+            Some(_) => "expected a table".to_owned(),
+            None => format!("expected a table, `[{}]`", self.position.key),
+        };
+        self.position.report(None, reason.into());
+        None
     }
 
     /// Returns the tables of an array, and reports any other value with an example.

@@ -216,7 +216,8 @@ impl<'r, 'i> Section<'r, 'i> {
                 item.report(InvalidValue {
                     reason: format!("unknown key; known keys: `{}`{hint}", known.join("`, `")),
                     nearest: suggest(name, known.iter().copied()).map(str::to_owned),
-                    is_secret: false,
+                    // The key can be a misspelt one for a secret.
+                    is_secret: true,
                 });
             }
         }

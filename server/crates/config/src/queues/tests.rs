@@ -99,13 +99,13 @@ engine = "amqp://:hunter2@host"
     insta::assert_snapshot!(problems, @r#"
     line 2: `queue.engine`: not an engine; write `sqlite`, a URL with redis://, rediss://, postgres://, nats://, tls:// or zookeeper://, or `env:NAME` for a variable with the URL
     line 3: `queue.durability` = "safe": expected "disk" or "process" or "memory"
-    line 4: `queue.concurency` = 2: unknown key; known keys: `concurrency`, `keep_done`, `max_messages`, `engine`, `durability`; the settings of one queue belong in `[queue.NAME]`; did you mean `concurrency`?
+    line 4: `queue.concurency`: unknown key; known keys: `concurrency`, `keep_done`, `max_messages`, `engine`, `durability`; the settings of one queue belong in `[queue.NAME]`; did you mean `concurrency`?
     line 6: `queue.keep_done`: this is a setting of all queues, so a queue with this name cannot have settings; choose another name
     line 9: `queue.checkout.email`: a name with dots needs quotes: write "checkout.email"
     line 12: `queue.News`: `News` is not a queue name: use a to z, 0 to 9, `-` and `.`, starting with a letter, at most 127 characters
     line 13: `queue.News.rate` = "often": not a rate; write `100/s`, `30/min` or `10/h`
     line 14: `queue.News.start` = "latest": has an effect only with `topic`; add that or remove the key
-    line 15: `queue.News.engin` = "redis://…: unknown key; known keys: `handler`, `topic`, `start`, `tries`, `backoff`, `backoff_growth`, `timeout`, `rate`, `key_concurrency`, `key_rate`, `max_messages`, `dedupe_window`, `keep_done`, `concurrency`, `engine`, `consume`, `transaction`; did you mean `engine`?
+    line 15: `queue.News.engin`: unknown key; known keys: `handler`, `topic`, `start`, `tries`, `backoff`, `backoff_growth`, `timeout`, `rate`, `key_concurrency`, `key_rate`, `max_messages`, `dedupe_window`, `keep_done`, `concurrency`, `engine`, `consume`, `transaction`; did you mean `engine`?
     line 18: `queue.mail.engine`: not an engine; write `sqlite`, a URL with redis://, rediss://, postgres://, nats://, tls:// or zookeeper://, or `env:NAME` for a variable with the URL
     "#);
 }
