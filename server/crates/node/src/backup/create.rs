@@ -81,6 +81,7 @@ pub fn create(
     copy_files(data, &copies)?;
     undo_unfinished_deployment(data, &copies)?;
     found.extend(gaps::remove_damaged_documents(&copies)?);
+    replace_broken_links(data, &copies)?;
     replace_refused_files(data, &copies)?;
     request_linked_parts(data, &copies)?;
     copy_last_good_versions(data, &copies)?;
@@ -239,6 +240,23 @@ fn request_linked_parts(data: &Path, copies: &Path) -> Result<()> {
         if originals.path(&name).is_symlink() && copy.is_file() {
             let written = fs::read(&copy).and_then(|file| fs::write(&copy, request_parts(&file)));
             written.with_context(|| format!("cannot write `{}`", copy.display()))?;
+        }
+    }
+    Ok(())
+}
+
+/// Puts the versions that serve in the place of links whose files were deleted.
+fn replace_broken_links(data: &Path, copies: &Path) -> Result<()> {
+    let kept = data.join(LAST_GOOD_FOLDER);
+    let names = if kept.is_dir() { names_in(&kept)? } else { Vec::new() };
+    let files = HandlerFiles::read(data);
+
+    for name in names.iter().map(|file| handler_name(Path::new(file))) {
+        let link = files.path(&name);
+        let is_broken = link.is_symlink() && !link.exists();
+        if is_broken && let Some(serving) = last_good_file(data, &name) {
+            let copy = copies.join("handlers").join(link.file_name().unwrap_or_default());
+            fs::copy(&serving, copy).with_context(|| format!("cannot copy `{}`", serving.display()))?;
         }
     }
     Ok(())

@@ -219,6 +219,26 @@ fn data_is_replaced_only_with_force_and_is_kept() {
 }
 
 #[test]
+fn handler_whose_linked_file_was_deleted_is_restored() {
+    let harness = Harness::new();
+    std::os::unix::fs::symlink(
+        harness.path("deleted.wasm"),
+        harness.path("data/handlers/tax_rates.wasm"),
+    )
+    .unwrap();
+    fs::create_dir_all(harness.path("data/last-good")).unwrap();
+    fs::write(harness.path("data/last-good/tax-rates.wasm"), "serving").unwrap();
+
+    let archive = harness.archive();
+    harness
+        .restore(&archive, "new", RestoreOptions::default())
+        .unwrap();
+
+    let restored = fs::read(harness.path("new/handlers/tax_rates.wasm")).unwrap();
+    assert_eq!(restored, b"serving");
+}
+
+#[test]
 fn link_is_not_replaced_and_nothing_changes() {
     let harness = Harness::new();
     let archive = harness.archive();
