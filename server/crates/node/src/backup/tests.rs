@@ -223,18 +223,18 @@ fn handler_whose_linked_file_was_deleted_is_restored() {
     let harness = Harness::new();
     std::os::unix::fs::symlink(
         harness.path("deleted.wasm"),
-        harness.path("data/handlers/tax_rates.wasm"),
+        harness.path("data/handlers/rates.wasm"),
     )
     .unwrap();
     fs::create_dir_all(harness.path("data/last-good")).unwrap();
-    fs::write(harness.path("data/last-good/tax-rates.wasm"), "serving").unwrap();
+    fs::write(harness.path("data/last-good/rates.wasm"), "serving").unwrap();
 
     let archive = harness.archive();
     harness
         .restore(&archive, "new", RestoreOptions::default())
         .unwrap();
 
-    let restored = fs::read(harness.path("new/handlers/tax_rates.wasm")).unwrap();
+    let restored = fs::read(harness.path("new/handlers/rates.wasm")).unwrap();
     assert_eq!(restored, b"serving");
 }
 
