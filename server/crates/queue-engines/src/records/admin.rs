@@ -42,7 +42,11 @@ impl Queues {
                     .iter()
                     .map(|id| self.find_listed(&selection.queue, *id))
                     .collect();
-                page.extend(try_join_all(reads).await?.into_iter().flatten());
+                let read = try_join_all(reads).await?.into_iter().flatten();
+                // A consumer may have leased or settled a message since its selection.
+                page.extend(
+                    read.filter(|stored| selection.state.is_none_or(|state| stored.message.state == state)),
+                );
             }
             next = selected.next;
         }

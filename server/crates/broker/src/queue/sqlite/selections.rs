@@ -26,10 +26,15 @@ impl SqliteEngine {
     ) -> Result<Vec<StoredMessage>> {
         let mut ids = self.id_range(selection).await?;
         ids.end = ids.end.min(before.unwrap_or(MessageId::MAX));
-        let found = self.find(selection, ids, limit.min(ROWS_MAX)).await?;
-        store::messages(self.lists.readers(), &found, PAGE_BODY_BYTES_MAX)
-            .await
-            .map_err(|error| self.read_error(error))
+        let scope = Scope::new(selection, ids);
+        store::page(
+            self.searches.readers(),
+            &scope,
+            limit.min(ROWS_MAX),
+            PAGE_BODY_BYTES_MAX,
+        )
+        .await
+        .map_err(|error| self.read_error(error))
     }
 
     /// Returns a message with its body and failed attempts.
@@ -121,17 +126,12 @@ impl SqliteEngine {
         selection: &Selection,
         remaining: &mut Range<MessageId>,
     ) -> Result<Option<Vec<MessageId>>> {
-        let ids = self.find(selection, remaining.clone(), ROWS_MAX).await?;
+        let scope = Scope::new(selection, remaining.clone());
+        let found = store::find(self.searches.readers(), &scope, Order::NewestFirst, ROWS_MAX).await;
+        let ids = found.map_err(|error| self.read_error(error))?;
         let Some(last) = ids.last() else { return Ok(None) };
         remaining.end = *last;
         Ok(Some(ids))
-    }
-
-    async fn find(&self, selection: &Selection, ids: Range<MessageId>, limit: u32) -> Result<Vec<MessageId>> {
-        let scope = Scope::new(selection, ids);
-        store::find(self.searches.readers(), &scope, Order::NewestFirst, limit)
-            .await
-            .map_err(|error| self.read_error(error))
     }
 
     /// Returns the ids that the messages of a selection can have, so that a short period does not need to read all messages.

@@ -39,7 +39,7 @@ pub(super) use outbox::{
     refuse_outgoing, retry_refused,
 };
 pub(super) use queues::{QueueRow, count_state, insert_queue, last_id, queues, save_queues, status};
-pub(super) use read::{attempts, messages, unused_bytes};
+pub(super) use read::{attempts, messages, page, unused_bytes};
 pub(super) use retention::{delete_expired_key_starts, excess_done, expired_done};
 pub(super) use select::{Order, Scope, count, find, ids_since, states};
 pub(super) use settle::{

@@ -3,14 +3,29 @@
 use bytes::Bytes;
 use cleave_protocol::api::queues::{LastError, Message, MessageState};
 use cleave_queue_engines::{FailedAttempt, MessageId, StoredMessage, link_to_span};
-use sqlx::sqlite::{SqlitePool, SqliteRow};
+use sqlx::sqlite::{SqliteExecutor, SqlitePool, SqliteRow};
 use sqlx::{FromRow, Row};
 
-use super::{MessageType, Result, State, json, parse_headers, parse_queue, parse_trace};
+use super::{MessageType, Order, Result, Scope, State, find, json, parse_headers, parse_queue, parse_trace};
+
+/// Returns the newest messages of a scope, like [`messages`].
+pub(crate) async fn page(
+    pool: &SqlitePool,
+    scope: &Scope<'_>,
+    limit: u32,
+    body_bytes_max: i64,
+) -> Result<Vec<StoredMessage>> {
+    // Without one snapshot for both statements, a list of ready messages could show a leased one.
+    let mut snapshot = pool.begin().await?;
+    let ids = find(&mut *snapshot, scope, Order::NewestFirst, limit).await?;
+    let page = messages(&mut *snapshot, &ids, body_bytes_max).await?;
+    snapshot.commit().await?;
+    Ok(page)
+}
 
 /// Returns messages, newest first, without their failed attempts. Bodies above `body_bytes_max` are omitted.
 pub(crate) async fn messages(
-    pool: &SqlitePool,
+    reader: impl SqliteExecutor<'_>,
     ids: &[MessageId],
     body_bytes_max: i64,
 ) -> Result<Vec<StoredMessage>> {
@@ -26,7 +41,7 @@ pub(crate) async fn messages(
     )
     .bind(json(ids))
     .bind(body_bytes_max)
-    .fetch_all(pool)
+    .fetch_all(reader)
     .await?;
     let mut messages = rows.iter().map(message_from_row).collect::<Result<Vec<_>>>()?;
     // Sorting in the statement would copy the bodies.

@@ -9,7 +9,7 @@ use std::ops::Range;
 use cleave_protocol::api::queues::MessageState;
 use cleave_queue_engines::{MessageId, Selection};
 use sqlx::query::Query;
-use sqlx::sqlite::{Sqlite, SqliteArguments, SqlitePool};
+use sqlx::sqlite::{Sqlite, SqliteArguments, SqliteExecutor, SqlitePool};
 use sqlx::{AssertSqlSafe, Row};
 
 use super::{Result, State, json};
@@ -144,7 +144,7 @@ pub(crate) enum Order {
 
 /// Returns the first messages of a scope.
 pub(crate) async fn find(
-    pool: &SqlitePool,
+    reader: impl SqliteExecutor<'_>,
     scope: &Scope<'_>,
     order: Order,
     limit: u32,
@@ -171,7 +171,7 @@ pub(crate) async fn find(
             scope.conditions()
         ),
     };
-    let rows = scope.query(sql, limit).fetch_all(pool).await?;
+    let rows = scope.query(sql, limit).fetch_all(reader).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 

@@ -152,6 +152,32 @@ async fn failed_write_does_not_fail_its_batch() {
 }
 
 #[tokio::test]
+async fn list_by_state_has_no_message_that_has_just_left_that_state() {
+    let harness = Harness::new().await;
+    harness.enqueue(message()).await;
+
+    let lease_and_release = async {
+        for _ in 0..200 {
+            let fence = harness.lease_one().await.fence();
+            let released = harness.engine.settle(fence, Settlement::Released(Duration::ZERO));
+            released.await.unwrap();
+        }
+    };
+    let list = async {
+        let ready = in_state(MessageState::Ready);
+        loop {
+            for stored in harness.engine.messages(&ready, None, 10).await.unwrap() {
+                assert_eq!(stored.message.state, MessageState::Ready);
+            }
+        }
+    };
+    tokio::select! {
+        () = lease_and_release => {}
+        () = list => {}
+    }
+}
+
+#[tokio::test]
 async fn lists_merge_priorities_and_states() {
     let harness = Harness::new().await;
     let mut sent = Vec::new();
