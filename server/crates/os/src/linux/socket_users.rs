@@ -136,8 +136,12 @@ fn read_unmapped_user() -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use std::net::{Shutdown, TcpStream};
+    use std::time::{Duration, Instant};
 
     use super::*;
+
+    /// Shorter than the minute for which the kernel keeps what remains of a closed socket.
+    const WATCHDOG: Duration = Duration::from_secs(30);
 
     #[test]
     fn both_ways_name_the_user_only_while_the_socket_is_open() {
@@ -165,7 +169,13 @@ mod tests {
             client.shutdown(Shutdown::Write).unwrap();
             assert_eq!(users(end), [own, own], "{connect}");
             drop(client);
-            assert_eq!(users(end), [None, None], "{connect}");
+
+            // A process that another test is starting has the socket open too, until it runs its program.
+            let closed = Instant::now();
+            while users(end) != [None, None] {
+                assert!(closed.elapsed() < WATCHDOG, "{connect}: {:?}", users(end));
+                std::thread::yield_now();
+            }
         }
     }
 
