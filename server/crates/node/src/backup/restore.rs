@@ -3,6 +3,7 @@
 //! Nothing changes before the backup is known to be complete. Former data is moved aside, never deleted. If the process
 //! is killed while it moves files, a folder remains that keeps the node from starting.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
 use std::os::unix::fs::{MetadataExt as _, lchown};
@@ -12,14 +13,15 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use cleave_broker::queue::mark_restored;
 use cleave_common::atomic_file;
 use cleave_os::system;
+use cleave_protocol::name::file_name::wasm_stem;
 use cleave_sqlite::Snapshot;
 use serde::Serialize;
 use walkdir::WalkDir;
 
 use super::archive::{self, Manifest};
 use super::{
-    DATABASES, Progress, TRACE_DATABASES, TemporaryFolder, create_private_folder, is_backed_up, names_in,
-    queue_moves, revocations, sql_databases,
+    DATABASES, DATABASES_FOLDER, Progress, TRACE_DATABASES, TemporaryFolder, create_private_folder,
+    is_backed_up, names_in, queue_moves, revocations, sql_databases,
 };
 use crate::data_lock::DataLock;
 use crate::databases::keep_later_migrations;
@@ -31,6 +33,8 @@ const UNPACKING: &str = ".unpacking";
 pub(crate) const RESTORING: &str = ".restoring";
 /// Folder of the former data.
 const REPLACED: &str = "replaced";
+/// Folders that users fill too. They are restored file by file, so that files which no node reads stay.
+const SHARED_FOLDERS: [&str; 2] = ["handlers", DATABASES_FOLDER];
 
 /// How a backup is restored.
 #[derive(Debug, Clone, Copy, Default)]
@@ -77,12 +81,13 @@ fn restore_locked(
     progress: &mut dyn Progress,
 ) -> Result<Restored> {
     let former = former_data(data)?;
+    let former_names: BTreeSet<&str> = former.iter().map(|path| first_name(path)).collect();
     ensure!(
         former.is_empty() || options.force,
         "`{}` has data of a node ({}); choose an empty directory with --data, or add --force, which moves that data \
          into the folder `{REPLACED}`",
         data.display(),
-        former.join(", ")
+        Vec::from_iter(former_names.iter().copied()).join(", ")
     );
     let unpacked = TemporaryFolder::create(data.join(UNPACKING))?;
     let manifest = archive::unpack(input, &unpacked, progress)?;
@@ -95,7 +100,11 @@ fn restore_locked(
             checked.map_err(|error| anyhow!("`{name}` in the backup cannot be used: {error}"))?;
         }
     }
-    for name in former.iter().chain(&names_in(&unpacked.0)?) {
+    let unpacked_names = names_in(&unpacked.0)?;
+    for name in former_names
+        .into_iter()
+        .chain(unpacked_names.iter().map(String::as_str))
+    {
         let path = data.join(name);
         ensure!(
             !path.is_symlink() && !system().is_mount_point(&path),
@@ -130,16 +139,48 @@ fn restore_locked(
     })
 }
 
-/// Returns the names in a data directory that must make way. Configuration, compiled code and other files stay.
+/// Returns the relative paths in a data directory that must make way. Configuration, compiled code and other files stay.
 fn former_data(data: &Path) -> Result<Vec<String>> {
-    let mut names = names_in(data)?;
-    names.retain(|name| {
-        let file = name.trim_end_matches("-wal").trim_end_matches("-shm");
-        let is_empty = fs::read_dir(data.join(name)).is_ok_and(|mut entries| entries.next().is_none());
-        (is_backed_up(file) && !is_empty) || name == RESTORING
-    });
-    names.sort();
-    Ok(names)
+    let mut paths = Vec::new();
+    for name in names_in(data)? {
+        let path = data.join(&name);
+        let is_empty = fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_none());
+        if is_shared_folder(data, &name) {
+            let files = names_in(&path)?
+                .into_iter()
+                .filter(|file| is_read_by_node(&name, file));
+            paths.extend(files.map(|file| format!("{name}/{file}")));
+        } else if (is_backed_up(database_of(&name)) && !is_empty) || name == RESTORING {
+            paths.push(name);
+        }
+    }
+    paths.sort();
+    Ok(paths)
+}
+
+fn is_shared_folder(data: &Path, name: &str) -> bool {
+    SHARED_FOLDERS.contains(&name) && data.join(name).is_dir()
+}
+
+/// Returns true for a handler or a database in one of the [`SHARED_FOLDERS`].
+fn is_read_by_node(folder: &str, file: &str) -> bool {
+    if folder == DATABASES_FOLDER {
+        Path::new(database_of(file))
+            .extension()
+            .is_some_and(|end| end == "db")
+    } else {
+        !file.starts_with('.') && wasm_stem(file).is_some()
+    }
+}
+
+/// Returns the name of the database for the files that SQLite keeps beside it, and other names as they are.
+fn database_of(file: &str) -> &str {
+    let ends = ["-wal", "-shm", "-journal"];
+    ends.iter().find_map(|end| file.strip_suffix(end)).unwrap_or(file)
+}
+
+fn first_name(path: &str) -> &str {
+    path.split_once('/').map_or(path, |(first, _)| first)
 }
 
 /// Returns the directories with the identity that is replaced. An interrupted restore may have moved it aside already.
@@ -202,15 +243,35 @@ fn replace(data: &Path, unpacked: &Path, former: &[String]) -> Result<Option<Pat
         let folder = restoring.join(REPLACED);
         fs::create_dir_all(&folder)?;
         let folder = replaced.insert(atomic_file::set_aside(&folder, &data.join(REPLACED))?);
-        for name in former.iter().filter(|name| *name != RESTORING) {
-            fs::rename(data.join(name), folder.join(name))?;
+        for path in former.iter().filter(|path| *path != RESTORING) {
+            let target = folder.join(path);
+            fs::create_dir_all(target.parent().unwrap_or(&target))?;
+            fs::rename(data.join(path), target)?;
         }
     }
     for name in names_in(unpacked)? {
-        fs::rename(unpacked.join(&name), data.join(&name))?;
+        if is_shared_folder(data, &name) {
+            add_files(&unpacked.join(&name), &data.join(&name))?;
+        } else {
+            fs::rename(unpacked.join(&name), data.join(&name))?;
+        }
+    }
+    for name in SHARED_FOLDERS.iter().filter(|name| is_shared_folder(data, name)) {
+        File::open(data.join(name))?.sync_all()?;
     }
     File::open(data)?.sync_all()?;
     fs::remove_dir_all(&restoring)?;
     File::open(data)?.sync_all()?;
     Ok(replaced)
+}
+
+/// Moves files into a shared folder. A file that is still there is the user's, and newer than its copy in the backup.
+fn add_files(from: &Path, to: &Path) -> Result<()> {
+    for name in names_in(from)? {
+        let target = to.join(&name);
+        if target.symlink_metadata().is_err() {
+            fs::rename(from.join(&name), target)?;
+        }
+    }
+    Ok(())
 }

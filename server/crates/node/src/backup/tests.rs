@@ -219,6 +219,44 @@ fn data_is_replaced_only_with_force_and_is_kept() {
 }
 
 #[test]
+fn restore_moves_only_handlers_and_databases_out_of_their_folders() {
+    let harness = Harness::new();
+    let write = |name: &str, text: &str| fs::write(harness.path(name), text).unwrap();
+    let read = |name: &str| fs::read_to_string(harness.path(name)).unwrap();
+    write("data/handlers/cart.rs", "earlier");
+    let archive = harness.archive();
+    fs::create_dir(harness.path("data/databases")).unwrap();
+    let own = ["handlers/cart.rs", "handlers/new.rs", "databases/dump.sql"];
+    let of_node = [
+        "handlers/cart.wasm",
+        "handlers/New.WASM",
+        "databases/a.db",
+        "databases/a.db-wal",
+    ];
+    for name in own.iter().chain(&of_node) {
+        write(&format!("data/{name}"), "later");
+    }
+
+    let force = RestoreOptions {
+        force: true,
+        as_copy: true,
+    };
+    harness.restore(&archive, "data", force).unwrap();
+
+    assert_eq!(own.map(|name| read(&format!("data/{name}"))), ["later"; 3]);
+    assert_eq!(
+        of_node.map(|name| read(&format!("data/replaced/{name}"))),
+        ["later"; 4]
+    );
+    assert_eq!(read("data/handlers/cart.wasm"), "code");
+    assert_eq!(
+        harness.names("data/handlers"),
+        [".upload", "cart.rs", "cart.wasm", "new.rs"]
+    );
+    assert_eq!(harness.names("data/databases"), ["dump.sql"]);
+}
+
+#[test]
 fn handler_whose_linked_file_was_deleted_is_restored() {
     let harness = Harness::new();
     std::os::unix::fs::symlink(
