@@ -28,8 +28,13 @@ const OTHERS: [&str; 14] = [
     "sockets",
     "traces.db",
 ];
-/// Documents that only `cleave demo`, `cleave dev` and a node with `[store]` read.
-const OF_OTHER_NODES: [&str; 3] = ["demo.b3sums", "project-handlers", "shared-stores.json"];
+/// Documents that only `cleave demo`, `cleave dev`, `cleave up FILE` and a node with `[store]` read.
+const OF_OTHER_NODES: [&str; 4] = [
+    "demo.b3sums",
+    "given-files.json",
+    "project-handlers",
+    "shared-stores.json",
+];
 
 fn undeclared_files(data: &Path) -> Vec<String> {
     let names_in = |folder: &'static str| {

@@ -221,7 +221,6 @@ impl Config {
             lab_handlers: _,
             dev_handlers: _,
             is_dev: _,
-            given_as_parts: _,
             given_together: _,
             with_terms: _,
             file: _,

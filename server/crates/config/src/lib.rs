@@ -140,8 +140,6 @@ pub struct Config {
     pub dev_handlers: BTreeSet<HandlerName>,
     /// True for the node of `cleave dev`, whose data can be deleted at any time.
     pub is_dev: bool,
-    /// Handlers whose files `cleave up --parts` takes apart.
-    pub given_as_parts: BTreeSet<HandlerName>,
     /// The handlers of `cleave up FILE…`, if it names several. If one file is rejected, all are.
     pub given_together: BTreeSet<HandlerName>,
     /// The handlers whose sections have limits or grants, even if only with their default values.

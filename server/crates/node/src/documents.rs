@@ -6,13 +6,14 @@ use crate::bindings_file::{PUBLIC_BINDINGS, SERVICE_BINDINGS};
 use crate::stores::registry::{SHARED_STORES, STORES};
 use crate::{databases, demo, dev, former_names, handler_files, handlers, home, origin, protos_file};
 
-const OF_NODE: [&dyn AnyDocument; 14] = [
+const OF_NODE: [&dyn AnyDocument; 15] = [
     &databases::MIGRATIONS,
     &demo::CHECKSUMS,
     &dev::PROJECT_HANDLERS,
     &former_names::FORMER_NAMES,
     &handler_files::HANDLER_FILES,
     &handlers::PROVIDERS,
+    &home::GIVEN_FILES,
     &home::LINKED_PARTS,
     &home::ROOT_HANDLER,
     &origin::ORIGIN,

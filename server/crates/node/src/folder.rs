@@ -73,14 +73,14 @@ impl PendingFile {
 
 /// The metadata that changes when a file is replaced or written. For a link, it includes that of the target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct FileFingerprint {
+pub(crate) struct FileFingerprint {
     own: [i64; 6],
     target: Option<[i64; 6]>,
 }
 
 impl FileFingerprint {
     /// Returns `None` if the file does not exist.
-    fn read(path: &Path) -> Option<Self> {
+    pub(crate) fn read(path: &Path) -> Option<Self> {
         let fields = |metadata: fs::Metadata| {
             [
                 metadata.dev() as i64,

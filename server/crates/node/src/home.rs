@@ -10,6 +10,7 @@ pub(crate) mod args;
 mod canaries;
 mod context;
 mod failover;
+mod given_copies;
 mod given_files;
 mod initial_scan;
 mod inventory;
@@ -44,7 +45,7 @@ use cleave_transport::CertificateAuthority;
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::mpsc;
 
-pub(crate) use self::given_files::LINKED_PARTS;
+pub(crate) use self::given_copies::{GIVEN_FILES, LINKED_PARTS};
 pub(crate) use self::inventory::ROOT_HANDLER;
 use self::listeners::start_access;
 use super::databases::Databases;

@@ -29,16 +29,10 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    /// Takes the file of a handler apart if `is_asked` is true, or the file itself has the request. What cannot come apart
+    /// Takes the file of a handler apart if it has the request for that. What cannot come apart
     /// stays whole with its reason, unless it is beyond a limit.
-    pub(crate) fn new(
-        mut file: Vec<u8>,
-        is_asked: bool,
-        name: &HandlerName,
-        config: &Config,
-    ) -> Result<Self, Rejection> {
-        let (bytes, has_request) = without_request(&file);
-        let is_asked = is_asked || has_request;
+    pub(crate) fn new(mut file: Vec<u8>, name: &HandlerName, config: &Config) -> Result<Self, Rejection> {
+        let (bytes, is_asked) = without_request(&file);
         file.truncate(bytes.len());
         Self::as_asked(file, is_asked, name, config)
     }
@@ -95,7 +89,7 @@ pub fn read_whole(
     config: &Config,
 ) -> Result<(Vec<u8>, Option<Composition>), Rejection> {
     let file = without_request(&read_file(path)?).0.to_vec();
-    screen(&file, false, &CancellationToken::new())?;
+    screen(&file, &CancellationToken::new())?;
     let whole = Layout::as_asked(file, false, name, config)?;
     Ok((whole.entry.component, whole.composition))
 }

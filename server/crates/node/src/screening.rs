@@ -4,7 +4,7 @@
 //! not reach the node. The job returns nothing. The node repeats the work, whose cost is then known, and reports its errors.
 
 use cleave_call::rejection::Rejection;
-use cleave_composition::{request_parts, without_request};
+use cleave_composition::without_request;
 use cleave_config::Config;
 use cleave_inspect::inspect;
 use cleave_protocol::HandlerName;
@@ -18,10 +18,8 @@ pub(crate) static SCREEN: Job = Job {
     work: parse,
 };
 
-/// Rejects a file that needs too much to be read, whole or as the parts that it or `as_parts` asks for. Blocks.
-pub(crate) fn screen(file: &[u8], as_parts: bool, cancelled: &CancellationToken) -> Result<(), Rejection> {
-    let with_request = as_parts.then(|| request_parts(file));
-    let file = with_request.as_deref().unwrap_or(file);
+/// Rejects a file that needs too much to be read, whole or as the parts that it asks for. Blocks.
+pub(crate) fn screen(file: &[u8], cancelled: &CancellationToken) -> Result<(), Rejection> {
     // The conversion of a core module has several copies of it at a time.
     let bytes = file.len() as u64;
     let budget = Budget::new((128 << 20) + 16 * bytes, 10 + 2 * bytes / (1 << 20));
@@ -37,7 +35,7 @@ fn parse(file: &[u8]) -> Result<Vec<u8>, String> {
     drop(inspect(without_request(file).0));
 
     let name = HandlerName::from_file_name("screened");
-    if let Ok(layout) = Layout::new(file.to_vec(), false, &name, &Config::default())
+    if let Ok(layout) = Layout::new(file.to_vec(), &name, &Config::default())
         && !layout.inner.is_empty()
     {
         // The node keeps the results of all parts.

@@ -64,6 +64,15 @@ fn assert_serves(workspace: &Workspace, arguments: &[&str], expected: usize) {
     running.stop_with_signal(libc::SIGINT);
 }
 
+/// Waits until the handler `app` of a node gives this answer.
+fn wait_for_answer(running: &mut DemoProcess, expected: u32) {
+    let server = format!("http://{}", running.wait_for_output("Cleave   http://"));
+    wait_for(&format!("the answer {expected}"), || {
+        let answer = cleave(&["call", "app", "answer", "--server", &server]).stdout;
+        if answer == format!("{expected}\n") { Ok(()) } else { Err(answer) }
+    });
+}
+
 #[test]
 #[ignore = "needs components"]
 fn files_are_served_and_followed_and_never_changed() {
@@ -124,43 +133,65 @@ fn configuration_applies_and_a_data_directory_keeps_its_handlers() {
         running.wait_for_output("/~one/");
         running.stop_with_signal(libc::SIGINT);
     }
-
-    let kept = workspace.write("kept/handlers/two.wasm", &answering(1));
-    workspace.write("two.wasm", &answering(2));
-    let refused = finish(&mut workspace.up(&["two.wasm", "--data", "kept"])).failed(1);
-    assert!(
-        refused.stderr.contains("`two` already has the file"),
-        "{refused:?}"
-    );
-    assert_eq!(fs::read(kept).unwrap(), answering(1));
 }
 
 #[test]
-fn first_web_handler_keeps_the_root_in_a_start_without_the_files() {
+fn latest_of_a_build_and_a_deployment_serves_and_neither_is_lost() {
+    let workspace = Workspace::new();
+    let read = |file: &str| fs::read(workspace.work.path().join(file)).unwrap();
+    let up = ["app.wasm", "--data", "kept"];
+    workspace.write("app.wasm", &answering(1));
+    let mut running = DemoProcess::start(workspace.up(&up));
+    wait_for_answer(&mut running, 1);
+
+    workspace.write("kept/handlers/app.wasm", &answering(2));
+    wait_for_answer(&mut running, 2);
+    running.stop_with_signal(libc::SIGINT);
+    assert_eq!(read("app.wasm"), answering(1));
+
+    let mut running = DemoProcess::start(workspace.up(&up));
+    running.wait_for_output("app keeps the version that was deployed");
+    wait_for_answer(&mut running, 2);
+
+    workspace.write("app.wasm", &answering(3));
+    wait_for_answer(&mut running, 3);
+    running.wait_for_output("which is now in kept/handlers/app.wasm.");
+    running.stop_with_signal(libc::SIGINT);
+    assert_eq!(read("kept/handlers/app.wasm.replaced"), answering(2));
+}
+
+#[test]
+fn first_web_handler_keeps_the_root_in_starts_with_other_files_or_none() {
     let workspace = Workspace::new();
     let [kiosk, _] = UserModules::Web.write(workspace.work.path(), 0);
     workspace.write("stall.wasm", &fs::read(kiosk).unwrap());
 
-    for files in [&["stall.wasm", "kiosk.wasm", "pricing.wasm"][..], &[]] {
+    for files in [
+        &["stall.wasm", "kiosk.wasm", "pricing.wasm"][..],
+        &["kiosk.wasm"],
+        &[],
+    ] {
         let mut running = DemoProcess::start(workspace.up(&[files, &["--data", "kept"]].concat()));
         let ingress = Client::new(&running.wait_for_output("ingress  http://"));
         wait_for("the start page", || {
             let response = ingress.send(Req::get("/"));
             if response.status.is_success() { Ok(()) } else { Err(response.text()) }
         });
+        if !files.is_empty() {
+            running.wait_for_output("/~kiosk");
+        }
         running.stop_with_signal(libc::SIGINT);
     }
 }
 
 #[test]
-fn parts_outlast_a_restart_and_a_backup_until_the_file_is_named_without_the_option() {
+fn parts_outlast_their_file_and_a_backup_until_a_file_is_named_without_the_option() {
     let workspace = Workspace::new();
-    workspace.write(
-        "shop.wasm",
-        &plug(&adding(1, &["prices"], "app"), &adding(10, &[], "prices")),
-    );
+    let composed = |price| plug(&adding(1, &["prices"], "app"), &adding(price, &[], "prices"));
+    let file = workspace.write("shop.wasm", &composed(10));
 
     assert_serves(&workspace, &["shop.wasm", "--parts", "--data", "kept"], 2);
+    fs::remove_file(file).unwrap();
     assert_serves(&workspace, &["--data", "kept"], 2);
 
     cleave_in(
@@ -175,7 +206,14 @@ fn parts_outlast_a_restart_and_a_backup_until_the_file_is_named_without_the_opti
     .ok();
     assert_serves(&workspace, &["--data", "restored"], 2);
 
-    assert_serves(&workspace, &["shop.wasm", "--data", "kept"], 1);
+    workspace.write("shop.wasm", &composed(20));
+    assert_serves(&workspace, &["shop.wasm", "--data", "restored"], 1);
+    let handlers = fs::read_dir(workspace.work.path().join("restored/handlers"));
+    assert_eq!(
+        handlers.unwrap().count(),
+        1,
+        "the copy is not taken for a deployed version"
+    );
 }
 
 #[test]

@@ -12,7 +12,6 @@ use anyhow::{Context as _, Result, bail};
 use cleave_broker::queue::stored_moves;
 use cleave_common::clock::Clock;
 use cleave_common::document::Backup;
-use cleave_composition::request_parts;
 use cleave_objects::ObjectSnapshot;
 use cleave_sqlite::Snapshot;
 
@@ -27,7 +26,6 @@ use crate::file_swap::{self, FolderLock, Unfinished};
 use crate::folder::handler_name;
 use crate::handler_files::HandlerFiles;
 use crate::handlers::{LAST_GOOD_FOLDER, last_good_file};
-use crate::home::LINKED_PARTS;
 use crate::origin::Origin;
 
 /// Where a backup is written.
@@ -83,7 +81,6 @@ pub fn create(
     found.extend(gaps::remove_damaged_documents(&copies)?);
     replace_broken_links(data, &copies)?;
     replace_refused_files(data, &copies)?;
-    request_linked_parts(data, &copies)?;
     copy_last_good_versions(data, &copies)?;
     drop(deployments);
     if databases
@@ -227,19 +224,6 @@ fn copy_last_good_versions(data: &Path, copies: &Path) -> Result<()> {
                 create_private_folder(&to)?;
             }
             copy_file(&from, &to, &file)?;
-        }
-    }
-    Ok(())
-}
-
-/// Writes the request for parts into the copies of linked files, which are restored as files.
-fn request_linked_parts(data: &Path, copies: &Path) -> Result<()> {
-    let [originals, copied] = [data, copies].map(HandlerFiles::read);
-    for name in LINKED_PARTS.read(copies).unwrap_or_default() {
-        let copy = copied.path(&name);
-        if originals.path(&name).is_symlink() && copy.is_file() {
-            let written = fs::read(&copy).and_then(|file| fs::write(&copy, request_parts(&file)));
-            written.with_context(|| format!("cannot write `{}`", copy.display()))?;
         }
     }
     Ok(())

@@ -141,7 +141,7 @@ async fn compile(compiler: &ComponentReceiver, path: PathBuf) -> Result<()> {
     let _cancel = cancelled.clone().drop_guard();
     let inspected = tokio::task::spawn_blocking(move || -> Result<Vec<u8>> {
         let bytes = std::fs::read(path)?;
-        screen(&bytes, false, &cancelled)?;
+        screen(&bytes, &cancelled)?;
         Ok(inspect(&bytes)?.component.into_owned())
     });
     let compiled = compiler.compile(inspected.await??).await;

@@ -299,19 +299,16 @@ impl Handlers {
         let path = path.to_owned();
         let name = name.clone();
         let config = Arc::clone(&section.config);
-        let is_given_as_parts = self.config.given_as_parts.contains(&name);
         let runtime = Arc::clone(&self.runtime);
         let cancelled = CancellationToken::new();
         let _cancel = cancelled.clone().drop_guard();
         let read = move || {
             let file = read_file(&path)?;
-            // An upload replaces the link to a file of the command line, and makes its own choice.
-            let as_parts = is_given_as_parts && path.is_symlink();
             // A file with compiled code was screened before.
-            if as_parts || !runtime.has_compiled(&blake3::hash(&file).to_hex()) {
-                screen(&file, as_parts, &cancelled)?;
+            if !runtime.has_compiled(&blake3::hash(&file).to_hex()) {
+                screen(&file, &cancelled)?;
             }
-            Layout::new(file, as_parts, &name, &config)
+            Layout::new(file, &name, &config)
         };
         spawn_blocking(read)
             .await

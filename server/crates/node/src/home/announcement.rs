@@ -97,7 +97,7 @@ impl Home {
     }
 
     /// Prints the next steps of the handler in a file, once calls reach it. Returns false if it was rejected.
-    pub(super) async fn announce(&self, name: &HandlerName, file: &Path) -> bool {
+    pub(super) async fn announce(&self, name: &HandlerName, file: &Path, as_parts: bool) -> bool {
         // The log says so if the last good version serves instead.
         let served = self.wait_until_served(name).await;
         if let Some(handler) = served.filter(|handler| handler.refused.is_none()) {
@@ -107,7 +107,7 @@ impl Home {
                 composition,
                 ..
             } = self.with_next_steps(handler);
-            if composition.is_none() && self.config.given_as_parts.contains(name) {
+            if composition.is_none() && as_parts {
                 print_line(&format!("{name} is not a composed file, so it has no parts"));
             }
             next_steps.extend(composition.map(|composition| composition.step(name, &args::quoted(file))));

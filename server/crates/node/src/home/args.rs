@@ -13,8 +13,8 @@ Components in DATA/handlers are served as soon as they are dropped there. Ctrl-C
 requests in progress, then exits; press it again to exit immediately.
 
 A FILE is redeployed whenever it changes; Cleave never modifies it. The first FILE that serves HTTP gets the path `/`,
-unless the configuration has a `root`. Without --data, such a node is temporary: it reaches no other host, database
-server or gRPC service unless --allow names it, and keeps its messages to itself.
+unless the configuration has a `root` or another handler has that path. Without --data, such a node is temporary: it reaches
+no other host, database server or gRPC service unless --allow names it, and keeps its messages to itself.
 
 EXAMPLES:
   cleave up                                   everything in one process

@@ -72,7 +72,7 @@ impl Home {
                 // The page Labs installs dozens of files at once, and says itself how to use them.
                 if is_new && !is_start && !home.config.lab_handlers.contains(&load.name) {
                     token
-                        .run_until_cancelled(home.announce(&load.name, &load.path))
+                        .run_until_cancelled(home.announce(&load.name, &load.path, false))
                         .await;
                 }
             });

@@ -14,7 +14,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::args::UpArgs;
 use super::failover::{self, Standby};
-use super::{Home, HomeConfig, given_files, initial_placement};
+use super::{Home, HomeConfig, given_copies, given_files, initial_placement};
 use crate::cluster::home::ClusterHome;
 use crate::data_lock::DataLock;
 use crate::demo::DataDirectory;
@@ -52,6 +52,7 @@ async fn run(args: UpArgs, temporary: &mut Option<DataDirectory>) -> anyhow::Res
     let placement = initial_placement(&config, args.node.placement.as_deref())?;
     let _lock = DataLock::acquire(data)?;
     origin::check_restored(data, &mut config)?;
+    given_copies::copy_linked_parts(data)?;
     let standby = Box::pin(failover::stand_by(data, &config)).await?;
     let (home, interrupts) = match standby {
         Standby::NotNeeded => {
@@ -81,7 +82,7 @@ async fn run(args: UpArgs, temporary: &mut Option<DataDirectory>) -> anyhow::Res
 pub(super) async fn start(
     args: &UpArgs,
     data: &Path,
-    mut config: Config,
+    config: Config,
     placement: Placement,
     cluster: Option<Arc<ClusterHome>>,
 ) -> anyhow::Result<Arc<Home>> {
@@ -89,7 +90,6 @@ pub(super) async fn start(
         args.allow.is_empty() || config.isolation.is_active(),
         "--allow is only for a temporary node or a restored copy; this node uses the grants in cleave.toml"
     );
-    config.given_as_parts = given_files::LINKED_PARTS.read(data).unwrap_or_default();
 
     let ui = Sockets::bind(args.node.ui.unwrap_or(config.ui.listen), "--ui").await?;
     let ingress = Sockets::bind(args.node.ingress.unwrap_or(config.ingress.listen), "--ingress").await?;
