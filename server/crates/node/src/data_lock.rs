@@ -85,6 +85,13 @@ impl DataLock {
     }
 }
 
+impl Drop for DataLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a process that another thread is starting has the file open too, until it runs its program.
+        let _ = self.file.unlock();
+    }
+}
+
 /// Returns true for the content of a lock file.
 pub(super) fn is_lock(text: &str) -> bool {
     text.trim_end_matches(TEMPORARY_MARK).parse::<u32>().is_ok()
@@ -98,7 +105,8 @@ pub(super) fn is_abandoned(directory: &Path) -> bool {
     // Only the demo that created the directory writes the mark, after it took the lock. Directories without it belong
     // to the user.
     let mut text = String::new();
-    file.read_to_string(&mut text).is_ok() && text.ends_with(TEMPORARY_MARK) && file.try_lock().is_ok()
+    let is_temporary = file.read_to_string(&mut text).is_ok() && text.ends_with(TEMPORARY_MARK);
+    is_temporary && file.try_lock().is_ok() && file.unlock().is_ok()
 }
 
 #[cfg(test)]
@@ -122,5 +130,16 @@ mod tests {
         assert!(is_abandoned(directory.path()));
         assert!(DataLock::acquire(directory.path()).is_ok());
         assert!(!is_abandoned(directory.path()), "a later lock removes the mark");
+    }
+
+    #[test]
+    fn lock_ends_although_a_starting_child_has_its_file_open() {
+        let directory = tempfile::tempdir().unwrap();
+        let lock = DataLock::acquire(directory.path()).unwrap();
+        let _inherited = lock.file.try_clone().unwrap();
+
+        drop(lock);
+
+        DataLock::acquire(directory.path()).unwrap();
     }
 }
