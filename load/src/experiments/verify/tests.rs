@@ -11,18 +11,13 @@ use cleave_protocol::api::placement::Mode;
 use super::finding::FindingKind;
 use super::*;
 
-const TIMEOUT: Duration = Duration::from_millis(500);
-
 fn verify(fake: &TestServer, scenario: &str, visits: usize) -> Verify {
     let side = |name: &str| Side::parse(name, &format!("mode = \"{name}\"")).unwrap();
     Verify {
         options: Options {
             target: fake.url.clone(),
             server: fake.url.as_str().into(),
-            scenario: Scenario {
-                timeout: TIMEOUT,
-                ..Scenario::parse(scenario).unwrap()
-            },
+            scenario: Scenario::parse(scenario).unwrap(),
             arrivals: Arrivals::Poisson,
             users: 1,
             adds_users: false,
@@ -72,6 +67,7 @@ async fn equal_placements_have_no_findings() {
 
 #[tokio::test]
 async fn late_answer_is_an_error() {
+    const TIMEOUT: Duration = Duration::from_millis(500);
     let fake = TestServer::start(Behaviour {
         apart: TIMEOUT * 100,
         ..Behaviour::default()
@@ -79,7 +75,9 @@ async fn late_answer_is_an_error() {
     .await;
     let (_handle, stop) = stop::channel();
     let scenario = "name = \"x\"\n[[operations]]\nname = \"cart\"\nsteps = [{ path = \"/cart\" }]\n";
-    let report = run_verify(&verify(&fake, scenario, 1), &stop).await.unwrap();
+    let mut verify = verify(&fake, scenario, 1);
+    verify.options.scenario.timeout = TIMEOUT;
+    let report = run_verify(&verify, &stop).await.unwrap();
     let [finding] = report.findings.as_slice() else {
         panic!("{:?}", report.findings);
     };
