@@ -8,6 +8,7 @@ use cleave_load_generator::progress::Sink;
 use cleave_load_generator::stop::{self, Stop};
 use cleave_load_generator::test_server::shop_scenario;
 use cleave_load_generator::test_server::{Behaviour, ClosedPort, TestServer};
+use cleave_load_generator::worker_thread::{thread_count, users_per_thread};
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::Arrivals;
 use cleave_protocol::api::placement::Mode;
@@ -241,7 +242,10 @@ async fn sides_that_take_turns_have_their_own_users_and_unique_values() {
         users.collect::<BTreeSet<String>>()
     });
     let users: Vec<BTreeSet<String>> = users.collect();
-    assert_eq!((users[0].len(), users[1].len()), (4, 4));
+    // The threads of both sides get the same number of users each.
+    let threads = thread_count();
+    let each = threads * users_per_thread(compare.options.users, 2 * threads);
+    assert_eq!((users[0].len(), users[1].len()), (each, each));
     assert!(users[0].is_disjoint(&users[1]), "{users:?}");
     assert_eq!(report.placements[0].requests, report.placements[1].requests);
 }
