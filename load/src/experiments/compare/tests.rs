@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
-/// Returns a comparison that takes one to two seconds.
+/// Returns a comparison that takes a few seconds.
 fn compare(fake: &TestServer) -> Compare {
     Compare {
         options: Options {
@@ -40,7 +40,8 @@ fn compare(fake: &TestServer) -> Compare {
         budget: MS(100),
         timing: ComparisonTiming {
             capacity_warmup: MS(50),
-            capacity: MS(300),
+            // A closed loop without a response is an error, so it outlasts a pause of a busy machine.
+            capacity: MS(1_250),
             warmup: MS(50),
             block_warmup: MS(50),
             probe: MS(400),
@@ -52,6 +53,10 @@ fn compare(fake: &TestServer) -> Compare {
         baseline_focus: None,
         repeated: None,
     }
+}
+
+fn one_page() -> Scenario {
+    Scenario::parse("[[operations]]\nname = 'cart'\nsteps = [{ path = '/cart' }]").unwrap()
 }
 
 fn slower_apart() -> Behaviour {
@@ -124,9 +129,10 @@ async fn finds_known_difference_with_one_start_of_each_side() {
     for placement in [together, apart] {
         assert_eq!(placement.errors, 0, "{:?}", placement.errors_by_kind);
     }
-    // Each user gets at most one response in 140 ms, plus the one that was in flight when the 300 ms began.
+    // Each user gets at most one response in 140 ms, plus the one that was in flight when the measurement began.
     let capacity = apart.capacity_per_s.unwrap();
-    let most = 40.0 / 0.14 + 40.0 / 0.3;
+    let users = (thread_count() * users_per_thread(compare.options.users, thread_count())) as f64;
+    let most = users / 0.14 + users / compare.timing.capacity.as_secs_f64();
     assert!(
         capacity <= most && together.capacity_per_s.unwrap() > capacity,
         "{capacity}"
@@ -250,19 +256,26 @@ async fn sides_that_take_turns_have_their_own_users_and_unique_values() {
     assert_eq!(report.placements[0].requests, report.placements[1].requests);
 }
 
-/// 8 users and 40 ms per response give at most 200 requests/s.
+/// 8 users and 160 ms per response give at most 50 requests/s. The other side answers more even if it loses a second.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn overloaded_placement_answers_less_than_the_other() {
-    let fake = TestServer::start(slower_apart()).await;
+    let fake = TestServer::start(Behaviour {
+        apart: MS(160),
+        ..Behaviour::default()
+    })
+    .await;
     let (_handle, stop) = stop::channel();
     let mut compare = compare(&fake);
-    compare.rates_per_s = vec![400.0];
+    compare.options.scenario = one_page();
+    compare.options.arrivals = Arrivals::Constant;
+    compare.rates_per_s = vec![200.0];
+    compare.timing.block_min = MS(1_500);
     compare.timing.rounds_min = 1;
     let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
     let [together, apart] = report.placements.as_slice() else {
         panic!("two placements: {report:#?}")
     };
-    assert!(apart.overloaded && apart.answered_per_s < 240.0, "{apart:?}");
+    assert!(apart.overloaded && apart.answered_per_s < 60.0, "{apart:?}");
     assert!(together.answered_per_s > apart.answered_per_s, "{together:?}");
 }
 
@@ -315,6 +328,7 @@ async fn knee_is_found_for_each_placement() {
     let (_handle, stop) = stop::channel();
     let mut compare = compare(&fake);
     compare.slo = Some("p90<200ms".parse().unwrap());
+    compare.timing.capacity = MS(300);
     compare.timing.block_min = MS(150);
     let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
     let knees = &report.knee.as_ref().unwrap().knees;
@@ -383,8 +397,7 @@ async fn failing_target_ends_the_run_and_its_sides() {
     let (_handle, stop) = stop::channel();
     let mut compare = compare(&fake);
     // The pages fail, so products cannot be discovered. A scenario without variables meets the failure later.
-    compare.options.scenario =
-        Scenario::parse("[[operations]]\nname = \"cart\"\nsteps = [{ path = \"/cart\" }]").unwrap();
+    compare.options.scenario = one_page();
     compare.sides.reverse();
     let error = run_with(&compare, &stop, &no_progress()).await.unwrap_err();
     assert!(format!("{error:#}").contains("status 500"), "{error:#}");

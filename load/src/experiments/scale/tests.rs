@@ -14,6 +14,8 @@ use super::*;
 
 async fn shop() -> TestServer {
     TestServer::start(Behaviour {
+        together: Duration::from_millis(20),
+        apart: Duration::from_millis(20),
         handlers: vec!["cart", "catalog", "frontend"],
         ..Behaviour::default()
     })
@@ -43,7 +45,8 @@ async fn scale(
         children_max: 64,
         budget_ns: 0,
         warmup_ns: 20_000_000,
-        block_ns: 200_000_000,
+        // A block without a response is an error, so it outlasts a pause of a busy machine.
+        block_ns: 1_100_000_000,
     };
     options
         .compare(String::new(), stop, sink, async |lease| {
