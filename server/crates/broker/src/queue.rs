@@ -74,7 +74,7 @@ pub use moves::{MoveError, StoredMove, mark_restored, stored_moves};
 pub use propagation::BAGGAGE_HEADER;
 pub use receiver::Receiver;
 pub use schedule::{Destination, Schedule, ScheduleRunner, parse_cron, parse_time_zone};
-pub use sender::current_sender;
+pub use sender::{Sender, current_sender};
 pub use settings::{ConsumerSettings, QueueSettings};
 pub use stats::{QueueTotals, WAIT_BOUNDS_MS};
 pub use stores::QueueStore;

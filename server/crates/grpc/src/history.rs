@@ -99,6 +99,18 @@ impl History {
         Ok(Choice::new(self, current, function)?.choose(remembered)?.binding)
     }
 
+    /// Binds a function as [`Self::remember`] would, whichever version of its handler is deployed. Also returns the
+    /// schema that it is bound to.
+    pub(crate) fn bind_version(
+        &self,
+        current: &Current,
+        function: Function<'_>,
+    ) -> Result<(Arc<Schema>, Binding), InvalidInput> {
+        let remembered = self.functions.get(&function.key(&current.service));
+        let chosen = Choice::new(self, current, function)?.choose(remembered)?;
+        Ok((chosen.schema, chosen.binding))
+    }
+
     /// Adds the current schema, and remembers the schema of each function that can be bound. Returns true if all their
     /// values have partners.
     pub(crate) fn remember(&mut self, current: &Current, functions: &[Function<'_>]) -> bool {
@@ -179,7 +191,11 @@ impl History {
         }
     }
 
-    fn schema(&self, id: &str) -> Option<&Arc<Schema>> {
+    pub(crate) fn newest_schema(&self) -> Option<&Arc<Schema>> {
+        self.schemas.last()
+    }
+
+    pub(crate) fn schema(&self, id: &str) -> Option<&Arc<Schema>> {
         self.schemas.iter().find(|schema| schema.id == id)
     }
 

@@ -9,7 +9,7 @@
 //! To see how:
 //! - a handler calls a gRPC service: `service.rs`, then `channel.rs`; `metadata.rs` has its credentials.
 //! - a function survives changes of a `.proto` file: `history/choice.rs` finds its schema, and `binding/changes.rs`
-//!   compares the numbers.
+//!   compares the numbers. `service/versions.rs` keeps those of two versions of a handler apart.
 //!
 //! Not here: the listener (`cleave-ingress`), and the keys of `cleave.toml` (`cleave-node`).
 

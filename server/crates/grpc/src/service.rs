@@ -4,6 +4,8 @@
 //! type that the caller was built against, and the schema that home remembers for it.
 //! Deadlines, spans, counters and faults are the job of the router.
 
+mod versions;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -95,17 +97,25 @@ impl Settings {
     }
 }
 
+/// The handler that wrote the arguments of a call.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub struct Author {
+    pub handler: HandlerName,
+    /// The [`Service::numbering`] that is stored with a queued call.
+    pub numbering: Option<String>,
+}
+
 /// What a node knows about the origin of calls.
 pub trait Callers: Send + Sync {
-    /// Returns the handler that wrote the arguments: the caller, or the sender of a queued call.
-    fn author(&self, call: &Call) -> HandlerName;
+    /// Returns who wrote the arguments: the caller, or the sender of a queued call.
+    fn author(&self, call: &Call) -> Author;
 
     /// Returns the type of the call's function as that handler knows it.
     fn function_type(&self, author: &HandlerName, call: &Call) -> Option<FunctionType>;
 }
 
 /// The type hash does not cover the names of parameters, so each caller has its own bindings.
-type BindingKey = (HandlerName, Arc<FunctionPath>, Option<TypeHash>);
+type BindingKey = (Author, Arc<FunctionPath>, Option<TypeHash>);
 
 /// A bound function.
 struct Method {
@@ -366,12 +376,16 @@ impl Service {
 
     async fn add_binding(&self, call: &Call) -> Result<Arc<Method>, CallError> {
         let unbound = |reason: String| self.error(call, ErrorCode::NotFound, &reason).unsent();
-        let author = self.callers.author(call);
+        let Author { handler, numbering } = self.callers.author(call);
         let ty = self
             .callers
-            .function_type(&author, call)
+            .function_type(&handler, call)
             .ok_or_else(|| unbound("no handler imports the function with this type".to_owned()))?;
-        let bind = |history: &History| self.bind_function(history, &author, &call.function.function, &ty);
+        let name = &call.function.function;
+        let bind = |history: &History| match &numbering {
+            Some(numbering) => self.bind_queued(history, &handler, name, &ty, numbering),
+            None => self.bind_function(history, &handler, name, &ty),
+        };
         let missing = bind(&self.history.read()).map(|method| method.binding.fit.missing);
         if missing != Ok(0) {
             // A newer version of the server may have the method or the field.

@@ -2,6 +2,7 @@
 
 mod bindings;
 mod callers;
+mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -22,6 +23,7 @@ use tokio::sync::Notify;
 use crate::bindings_file::{BindingsFile, SERVICE_BINDINGS};
 use bindings::{Bindings, Component};
 use callers::NodeCallers;
+pub(crate) use versions::Numberings;
 
 /// Timeout of a reflection that no call waits for.
 const REFLECTION_TIMEOUT: Duration = Duration::from_secs(5);

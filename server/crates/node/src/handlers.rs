@@ -49,7 +49,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 
 use super::databases::Databases;
 use super::event_log::EventLog;
-use super::grpc_services::GrpcServices;
+use super::grpc_services::{GrpcServices, Numberings};
 use super::local_node::LocalNode;
 use crate::handler_files::HandlerFiles;
 use checks::{Refusals, Versions};
@@ -211,6 +211,8 @@ struct HandlerTable {
     due_migrations: Vec<(HandlerName, String)>,
     /// Last known provider of each import, kept after the provider was removed.
     last_providers: BTreeMap<(HandlerName, InterfaceName), HandlerName>,
+    /// `None` in a copy for a check, whose versions do not run.
+    grpc_services: Option<Arc<GrpcServices>>,
 }
 
 impl HandlerTable {
@@ -336,6 +338,7 @@ impl Handlers {
     ) -> Self {
         let table = HandlerTable {
             incumbents: PROVIDERS.read(data).unwrap_or_default(),
+            grpc_services: Some(Arc::clone(&node.grpc_services)),
             ..HandlerTable::default()
         };
         let config = Arc::clone(&sections.started);
@@ -493,6 +496,25 @@ impl Handlers {
         let versions = active.chain(canaries.iter().map(|(name, release)| (name, release.version())));
         let components = versions.filter_map(|(name, version)| Some((name, &*version?.accepted)));
         self.grpc_services.bind(&Vec::from_iter(components))
+    }
+
+    /// Returns what the queued calls of a version and its canary need to keep their field numbers in a gRPC service.
+    pub(super) fn numberings(
+        &self,
+        name: &HandlerName,
+        version: &Version,
+        import: &InterfaceName,
+    ) -> Numberings {
+        let canary = self
+            .canaries
+            .lock()
+            .get(name)
+            .and_then(canaries::Release::version)
+            .cloned();
+        let versions = canary.iter().chain([version]);
+        versions
+            .flat_map(|version| self.grpc_services.numberings(name, &version.accepted, import))
+            .collect()
     }
 
     /// Returns the input of the placement. `queued_edges` adds the queued edges.

@@ -103,6 +103,7 @@ pub(super) fn resolve_queued_edges(handlers: &Handlers, rules: &BTreeMap<EdgeNam
             backoff: rule.backoff,
             timeout: rule.timeout.unwrap_or(ATTEMPT_TIMEOUT_DEFAULT),
             immediate_replies: replies,
+            numberings: handlers.numberings(caller, &version, &import.name),
         });
     }
     queued

@@ -12,9 +12,12 @@ use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch, ReplyFuture, ServerSpan};
 use cleave_call::telemetry::{Recorder, fields, new_span_id};
 use cleave_protocol::span::Value;
-use cleave_protocol::{CallError, ErrorCode, HandlerName, InterfaceName, QueueName, SpanKind, Transport};
+use cleave_protocol::{
+    CallError, ErrorCode, HandlerName, InterfaceName, QueueName, SpanKind, Transport, TypeHash,
+};
 use cleave_queue_engines::{Backoff, Error, NewMessage, RejectReason};
 
+use super::sender::NUMBERING_HEADER;
 use super::{Queues, propagation};
 
 /// Reply to the caller of a queued function once its message is durable.
@@ -44,6 +47,8 @@ pub struct EdgeSettings {
     pub timeout: Duration,
     /// Functions of the interface that can be queued, with their replies.
     pub immediate_replies: HashMap<Arc<str>, ImmediateReply>,
+    /// For a gRPC service, the text that is stored with the calls of each function and type.
+    pub numberings: HashMap<(Arc<str>, TypeHash), String>,
 }
 
 type EdgeTable = HashMap<(HandlerName, String), Arc<EdgeSettings>>;
@@ -100,6 +105,10 @@ impl QueueEdge {
             return Err(call.deadline_error());
         }
         let options = self.queues.options(&edge.queue);
+        let numbering = call
+            .type_hash
+            .and_then(|hash| edge.numberings.get(&(Arc::clone(&call.function.function), hash)));
+        let headers = Vec::from_iter(numbering.map(|text| (NUMBERING_HEADER.to_owned(), text.clone())));
         let message = NewMessage {
             handler: edge.callee.clone(),
             function: Some((*call.function).clone()),
@@ -108,7 +117,7 @@ impl QueueEdge {
             backoff: Backoff::exponential(edge.backoff),
             timeout: edge.timeout,
             trace: Some(serving.context(call)),
-            headers: propagation::add_to_message(Vec::new(), &call.propagated),
+            headers: propagation::add_to_message(headers, &call.propagated),
             ..NewMessage::plain(
                 edge.queue.clone(),
                 call.caller.clone(),

@@ -31,6 +31,10 @@ impl Schema {
         })
     }
 
+    pub(crate) fn id(&self) -> &str {
+        &self.id
+    }
+
     pub(super) fn size_bytes(&self) -> usize {
         self.descriptors.len()
     }

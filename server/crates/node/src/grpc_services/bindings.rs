@@ -22,7 +22,7 @@ const INCOMPLETE_PAUSE: Duration = Duration::from_secs(60);
 pub type Component<'c> = (&'c HandlerName, &'c LoadedComponent);
 
 /// The schema in the WIT of a component, or the reason why it cannot be read.
-type Written = Result<Option<Arc<Schema>>, InvalidInput>;
+pub(super) type Written = Result<Option<Arc<Schema>>, InvalidInput>;
 
 #[derive(Default)]
 pub(super) struct Bindings {
@@ -128,7 +128,7 @@ impl Bindings {
 }
 
 /// Reads the comment of the interface `types` in the package of an import.
-fn read_written(component: &LoadedComponent, import: &InterfaceName) -> Written {
+pub(super) fn read_written(component: &LoadedComponent, import: &InterfaceName) -> Written {
     let package = import.as_str().split('/').next().unwrap_or_default();
     let version = import
         .as_str()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cleave_broker::queue::current_sender;
 use cleave_call::dispatch::Call;
 use cleave_call::wit_type::FunctionType;
-use cleave_grpc::service::Callers;
+use cleave_grpc::service::{Author, Callers};
 use cleave_protocol::HandlerName;
 use cleave_runtime::Runtime;
 use cleave_runtime::artifact::Artifact;
@@ -38,9 +38,13 @@ impl NodeCallers {
 }
 
 impl Callers for NodeCallers {
-    fn author(&self, call: &Call) -> HandlerName {
+    fn author(&self, call: &Call) -> Author {
         let sender = (call.caller == self.queue).then(current_sender).flatten();
-        sender.unwrap_or_else(|| call.caller.clone())
+        let (handler, numbering) = match sender {
+            Some(sender) => (sender.handler, sender.numbering),
+            None => (call.caller.clone(), None),
+        };
+        Author { handler, numbering }
     }
 
     fn function_type(&self, author: &HandlerName, call: &Call) -> Option<FunctionType> {

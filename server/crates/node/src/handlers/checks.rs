@@ -68,8 +68,15 @@ impl HandlerTable {
 
         let wiring = after.wiring(config);
         let found = compat::incompatible_versions(&remaining, &changed, &wiring, &config.ingress.root);
-        found
-            .into_iter()
+        let renumbered = changed.keys().filter_map(|name| {
+            let services = self.grpc_services.as_ref()?;
+            let running = &self.entries.get(name)?.serving()?.accepted;
+            let newer = &after.entries[name].version.as_ref()?.accepted;
+            let rejection = services.check_numbers(name, running, newer).err()?;
+            Some((name.clone(), rejection))
+        });
+        renumbered
+            .chain(found)
             .map(|(name, rejection)| (file_of(&name), rejection))
             .collect()
     }

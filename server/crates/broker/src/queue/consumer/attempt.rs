@@ -22,7 +22,7 @@ use super::STORE_FAILED_PAUSE;
 use super::attempt_context::AttemptContext;
 use super::attempt_outcome::AttemptOutcome;
 use crate::queue::LeasedMessage;
-use crate::queue::sender::SENDER;
+use crate::queue::sender::{SENDER, Sender};
 use crate::transactions::Effects;
 
 /// Time that a running attempt gets when the node stops. The node waits 10 s, and the release needs the rest.
@@ -315,7 +315,7 @@ async fn call_handler(context: &AttemptContext, lease: &LeasedMessage, call: Cal
     let deadline = call.deadline;
     let deadline_error = call.deadline_error();
     let called = Arc::clone(&call.function);
-    let reply = SENDER.scope(lease.caller.clone(), context.config.dispatcher.dispatch(call));
+    let reply = SENDER.scope(Sender::of(lease), context.config.dispatcher.dispatch(call));
     let extend = || context.queues.extend(&context.queue, lease, context.lease);
     let stopped = async {
         context.tasks.cancelled().await;

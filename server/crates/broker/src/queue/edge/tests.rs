@@ -31,6 +31,7 @@ fn settings() -> EdgeSettings {
             ("note".into(), ImmediateReply::Empty),
         ]
         .into(),
+        numberings: HashMap::new(),
     }
 }
 

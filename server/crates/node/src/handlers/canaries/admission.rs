@@ -96,6 +96,8 @@ impl Handlers {
         check_is_whole(name, canary)?;
         check_exports(stable.artifact(), canary.artifact())?;
         self.check_imports(table, name, canary.artifact())?;
+        self.grpc_services
+            .check_numbers(name, &stable.accepted, &canary.accepted)?;
         Ok(stable)
     }
 
