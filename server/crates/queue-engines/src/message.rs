@@ -157,6 +157,8 @@ pub struct Lease {
     pub id: MessageId,
     /// Number of this lease, counted per message. Together with the id it is the fence.
     pub lease_number: u32,
+    /// Number of the queue, for an engine that cannot find a message by its id alone. Otherwise 0.
+    pub queue_number: u16,
     /// Number of this attempt, from 1.
     pub attempt: u32,
     /// Number of attempts before the message is dead.
@@ -191,6 +193,7 @@ impl Lease {
         Fence {
             id: self.id,
             lease_number: self.lease_number,
+            queue_number: self.queue_number,
             trace: None,
         }
     }
@@ -201,6 +204,8 @@ impl Lease {
 pub struct Fence {
     pub id: MessageId,
     pub lease_number: u32,
+    /// See [`Lease::queue_number`].
+    pub queue_number: u16,
     /// Context of the attempt's span, which is stored with the message.
     pub trace: Option<TraceContext>,
 }

@@ -191,7 +191,12 @@ impl Engine for RedisEngine {
     fn raise_ids(&self, id: MessageId) -> BoxFuture<'_, Result<()>> {
         let link = Arc::clone(&self.shared.link);
         link.ids.lock().see(id);
-        let call = Call::new(&script::RAISE, &[link.keys().floor()]).arg(keys::split_id(id).0);
+        // A counter that the server has lost must not begin again below the used ids.
+        let bound = link.ids.lock().bound();
+        let call = Call::new(&script::RAISE, &[link.keys().floor()])
+            .arg(bound)
+            .arg(keys::NUMBER_MIN)
+            .arg(keys::QUEUES_MAX);
         self.tasks.run(async move { link.commit(call).await.map(drop) })
     }
 

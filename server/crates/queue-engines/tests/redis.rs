@@ -5,6 +5,8 @@
 
 #[path = "redis/addresses.rs"]
 mod addresses;
+#[path = "redis/ids.rs"]
+mod ids;
 #[path = "redis/sentinels.rs"]
 mod sentinels;
 
@@ -290,29 +292,6 @@ async fn silent_server_is_reported_and_ends_waiting_operations() {
     server.resume();
     eventually(|| async { idle.enqueue(message("later")).await.ok() }).await;
     assert_eq!(process(&*busy).await, "later");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs redis"]
-async fn ids_never_repeat_after_lost_or_undone_changes() {
-    let mut server = servers::redis(&[("appendonly", "no")]);
-    let engine = open(&server.url(), Durability::Memory).await.unwrap();
-    let send = || eventually(|| async { engine.enqueue(message("sent")).await.ok() });
-    let mut ids = vec![send().await];
-    server.restart();
-    ids.push(send().await);
-    run(&server, "FLUSHALL").await;
-    ids.push(send().await);
-    // Ahead of the clock, as after a burst.
-    engine.raise_ids(ids[2] + 1_000_000_000).await.unwrap();
-    ids.push(send().await);
-    run(&server, "SAVE").await;
-    ids.push(send().await);
-    server.restart();
-    ids.push(send().await);
-    run(&server, "FLUSHALL").await;
-    ids.push(send().await);
-    assert!(ids.is_sorted_by(|one, next| one < next), "{ids:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -148,6 +148,7 @@ pub(super) async fn lease(
             surplus.push(Fence {
                 id: row.try_get(0)?,
                 lease_number: to_u32(row.try_get(1)?),
+                queue_number: 0,
                 trace: None,
             });
             continue;
@@ -168,6 +169,7 @@ fn lease_from_row(row: &PgRow) -> Result<Lease> {
     Ok(Lease {
         id: row.try_get(0)?,
         lease_number: to_u32(row.try_get(1)?),
+        queue_number: 0,
         attempt: to_u32(row.try_get(2)?),
         tries: to_u32(row.try_get(3)?),
         until_ms: row.try_get(4)?,

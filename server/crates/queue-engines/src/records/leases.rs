@@ -181,6 +181,7 @@ impl Queues {
                 let fence = Fence {
                     id,
                     lease_number: message.head.lease_number,
+                    queue_number: 0,
                     trace: None,
                 };
                 message.settle(failure, &fence, now_ms).map(Some)
@@ -198,6 +199,7 @@ fn new_lease(id: MessageId, due_ms: i64, head: &Head, content: Content) -> Lease
     Lease {
         id,
         lease_number: head.lease_number,
+        queue_number: 0,
         attempt: head.attempt,
         tries: head.tries,
         until_ms: head.at_ms,

@@ -10,7 +10,6 @@ use futures_util::future::try_join_all;
 use serde::Serialize;
 
 use super::failure::decode;
-use super::keys;
 use super::message::{AttemptAnswer, MessageAnswer, to_attempt, to_stored};
 use super::script::{self, Call};
 use super::settings::{to_json, to_ms};
@@ -22,8 +21,8 @@ use crate::{
 
 /// Number of given ids that a script treats at once.
 const IDS_MAX: usize = 200;
-/// A number that no message has. Scripts know it exactly.
-const NUMBER_MAX: i64 = (1 << 53) / keys::QUEUES_MAX;
+/// An id above those of all messages. Scripts know it exactly.
+const ID_MAX: MessageId = (1 << 53) - 1;
 
 /// Conditions of a selection for `lua/select.lua`.
 #[derive(Serialize)]
@@ -112,19 +111,10 @@ enum Action {
 
 /// Numbers of ready, waiting, leased, dead and done messages, and the time of the oldest ready one.
 type StatusAnswer = (u64, u64, u64, u64, u64, Option<i64>);
-/// Highest number of the next step or -1, number of selected messages, and the messages.
+/// Highest id of the next step or -1, number of selected messages, and the messages.
 type ScanAnswer = (i64, u64, Vec<MessageAnswer>);
 
 impl Shared {
-    /// Returns the number of a queue, or `None` if there is no such queue.
-    async fn number_of(&self, queue: &QueueName) -> Result<Option<i64>> {
-        if let Some(number) = self.registry.number_of(queue) {
-            return Ok(Some(number));
-        }
-        self.refresh().await?;
-        Ok(self.registry.number_of(queue))
-    }
-
     async fn counts(&self, queue: &QueueName) -> Result<StatusAnswer> {
         decode(self.link.call(self.queue_call(&script::STATUS, queue)).await?)
     }
@@ -156,20 +146,12 @@ impl Shared {
         before: Option<MessageId>,
         limit: u32,
     ) -> Result<Vec<StoredMessage>> {
-        let Some(queue) = self.number_of(&selection.queue).await? else {
-            return Ok(Vec::new());
-        };
-        // The highest number of a message whose id is below `before`.
-        let top = before.map_or(NUMBER_MAX, |before| {
-            before.saturating_sub(queue + 1).div_euclid(keys::QUEUES_MAX)
-        });
+        let top = before.map_or(ID_MAX, |before| before.saturating_sub(1).min(ID_MAX));
         let limit = limit.clamp(1, PAGE_MAX);
-        let (_, messages) = self
-            .scan(selection, queue, Action::List, top, limit.into())
-            .await?;
+        let (_, messages) = self.scan(selection, Action::List, top, limit.into()).await?;
         messages
             .into_iter()
-            .map(|message| to_stored(message, &selection.queue, queue))
+            .map(|message| to_stored(message, &selection.queue))
             .collect()
     }
 
@@ -180,14 +162,7 @@ impl Shared {
         after: MessageId,
         limit: u32,
     ) -> Result<Vec<MessageId>> {
-        let Some(queue_number) = self.number_of(queue).await? else {
-            return Ok(Vec::new());
-        };
-        // The highest number of a message whose id is not above `after`.
-        let mut top = after
-            .saturating_sub(queue_number)
-            .div_euclid(keys::QUEUES_MAX)
-            .max(0);
+        let mut top = after.clamp(0, ID_MAX);
         let limit = limit as usize;
         let mut ids = Vec::new();
         while top >= 0 && ids.len() < limit {
@@ -195,12 +170,8 @@ impl Shared {
                 .queue_call(&script::IDS, queue)
                 .arg(top)
                 .arg(limit - ids.len());
-            let (next, numbers): (i64, Vec<i64>) = decode(self.link.call(call).await?)?;
-            ids.extend(
-                numbers
-                    .into_iter()
-                    .map(|number| keys::message_id(number, queue_number)),
-            );
+            let (next, found): (i64, Vec<MessageId>) = decode(self.link.call(call).await?)?;
+            ids.extend(found);
             top = next;
         }
         Ok(ids)
@@ -208,9 +179,6 @@ impl Shared {
 
     /// Returns the number of selected messages.
     pub(super) async fn count(&self, selection: &Selection) -> Result<u64> {
-        let Some(queue) = self.number_of(&selection.queue).await? else {
-            return Ok(0);
-        };
         let is_state_only = *selection
             == Selection {
                 state: selection.state,
@@ -226,39 +194,31 @@ impl Shared {
                 Some(MessageState::Done) => done,
             });
         }
-        let (count, _) = self
-            .scan(selection, queue, Action::Count, NUMBER_MAX, u64::MAX)
-            .await?;
+        let (count, _) = self.scan(selection, Action::Count, ID_MAX, u64::MAX).await?;
         Ok(count)
     }
 
     /// Deletes selected messages and returns their number.
     pub(super) async fn delete(&self, selection: &Selection) -> Result<u64> {
-        let Some(queue) = self.number_of(&selection.queue).await? else {
-            return Ok(0);
-        };
-        let (count, _) = self
-            .scan(selection, queue, Action::Delete, NUMBER_MAX, u64::MAX)
-            .await?;
+        let (count, _) = self.scan(selection, Action::Delete, ID_MAX, u64::MAX).await?;
         Ok(count)
     }
 
-    /// Treats up to `limit` selected messages with numbers up to `top`, newest first.
+    /// Treats up to `limit` selected messages with ids up to `top`, newest first.
     async fn scan(
         &self,
         selection: &Selection,
-        queue: i64,
         action: Action,
         mut top: i64,
         limit: u64,
     ) -> Result<(u64, Vec<MessageAnswer>)> {
-        let mut numbers = given_numbers(selection, queue);
-        numbers.reverse();
+        let mut given = given_ids(selection);
+        given.reverse();
         let mut total = 0_u64;
         let mut all = Vec::new();
         while top > 0 && total < limit {
             // A step of a list ends early if its messages are large.
-            let remaining = &numbers[numbers.partition_point(|number| *number > top)..];
+            let remaining = &given[given.partition_point(|id| *id > top)..];
             let ids: &[i64] = match remaining.chunks(IDS_MAX).next() {
                 Some(ids) => ids,
                 None if selection.ids.is_none() => &[],
@@ -274,8 +234,8 @@ impl Shared {
                 .arg(top)
                 .arg((limit - total).min(PAGE_MAX.into()));
             let (next, count, messages): ScanAnswer = decode(match action {
-                Action::Delete => self.link.commit(add_ids(call, ids)).await?,
-                Action::List | Action::Count => self.link.call(add_ids(call, ids)).await?,
+                Action::Delete => self.link.commit(call.arg(ids)).await?,
+                Action::List | Action::Count => self.link.call(call.arg(ids)).await?,
             })?;
             total += count;
             all.extend(messages);
@@ -286,11 +246,8 @@ impl Shared {
 
     /// Makes selected dead messages ready again and returns their number.
     pub(super) async fn retry(&self, selection: &Selection) -> Result<u64> {
-        let Some(queue) = self.number_of(&selection.queue).await? else {
-            return Ok(0);
-        };
-        let numbers = given_numbers(selection, queue);
-        let mut steps = numbers.chunks(IDS_MAX);
+        let given = given_ids(selection);
+        let mut steps = given.chunks(IDS_MAX);
         let mut bottom = 0_i64;
         let mut total = 0_u64;
         while bottom >= 0 {
@@ -300,7 +257,7 @@ impl Shared {
                 None => break,
             };
             let call = self.select_call(&script::RETRY, selection).arg(bottom);
-            let (next, count): (i64, u64) = decode(self.link.commit(add_ids(call, ids)).await?)?;
+            let (next, count): (i64, u64) = decode(self.link.commit(call.arg(ids)).await?)?;
             total += count;
             if selection.ids.is_none() {
                 bottom = next;
@@ -316,26 +273,18 @@ impl Shared {
 
     /// Returns a message with its complete body and all its failed attempts.
     pub(super) async fn message(&self, queue: &QueueName, id: MessageId) -> Result<Option<StoredMessage>> {
-        let (number, queue_number) = keys::split_id(id);
-        if self.number_of(queue).await? != Some(queue_number) {
-            return Ok(None);
-        }
-        let call = self.queue_call(&script::SHOW, queue).arg(keys::to_field(number));
+        let call = self.queue_call(&script::SHOW, queue).arg(id);
         let answer: Option<(MessageAnswer, Vec<AttemptAnswer>)> = decode(self.link.call(call).await?)?;
         let Some((message, attempts)) = answer else {
             return Ok(None);
         };
-        let mut stored = to_stored(message, queue, queue_number)?;
+        let mut stored = to_stored(message, queue)?;
         stored.attempts = attempts.into_iter().map(to_attempt).collect();
         Ok(Some(stored))
     }
 
     /// Changes a message that is neither leased nor done. Returns false if there is no such message.
     pub(super) async fn edit(&self, queue: &QueueName, id: MessageId, edit: Edit) -> Result<bool> {
-        let (number, queue_number) = keys::split_id(id);
-        if self.number_of(queue).await? != Some(queue_number) {
-            return Ok(false);
-        }
         let changes = Changes {
             priority: edit.priority,
             tries: edit.tries,
@@ -344,7 +293,7 @@ impl Shared {
         };
         let call = self
             .queue_call(&script::EDIT, queue)
-            .arg(keys::to_field(number))
+            .arg(id)
             .arg(to_json(&changes))
             .arg(edit.body.as_deref());
         decode(self.link.commit(call).await?)
@@ -370,24 +319,11 @@ impl Shared {
     }
 }
 
-/// Returns the numbers of the messages that a selection names, in their order, without those of other queues.
-fn given_numbers(selection: &Selection, queue: i64) -> Vec<i64> {
-    let ids = selection
-        .ids()
-        .into_iter()
-        .flatten()
-        .map(|id| keys::split_id(*id));
-    let mut numbers: Vec<i64> = ids
-        .filter(|(number, of_queue)| *of_queue == queue && *number > 0)
-        .map(|(number, _)| number)
-        .collect();
-    numbers.sort_unstable();
-    numbers.dedup();
-    numbers
-}
-
-fn add_ids(call: Call, numbers: &[i64]) -> Call {
-    numbers
-        .iter()
-        .fold(call, |call, number| call.arg(keys::to_field(*number)))
+/// Returns the ids that a selection names, in their order.
+fn given_ids(selection: &Selection) -> Vec<MessageId> {
+    let named = selection.ids().into_iter().flatten().copied();
+    let mut ids: Vec<_> = named.filter(|id| (1..ID_MAX).contains(id)).collect();
+    ids.sort_unstable();
+    ids.dedup();
+    ids
 }

@@ -1,4 +1,7 @@
-//! `Ids`: keeps the counters of the queues above all ids that were used, also if the server has lost or undone changes.
+//! `Ids`: keeps the counter of messages above all ids that were used, also if the server has lost or undone changes.
+//!
+//! A message takes one id, and no server stores messages as fast as [`id_floor`] grows. So the clock alone is a bound,
+//! also for a machine that has just started.
 
 use tokio::time::Instant;
 
@@ -30,14 +33,14 @@ impl Ids {
 
     /// Returns the last arguments of `lua/insert.lua`.
     pub(super) fn to_arguments(&self) -> [i64; 2] {
-        [self.floor, self.bound()].map(|id| keys::split_id(id).0)
+        [self.floor, self.bound()]
     }
 
     /// Returns an id that no used one exceeds.
-    fn bound(&self) -> MessageId {
+    pub(super) fn bound(&self) -> MessageId {
         let now_ms = self.clock.map_or(0, |(time_ms, since)| {
             time_ms.saturating_add(since.elapsed().as_millis().try_into().unwrap_or(0))
         });
-        self.highest.max(id_floor(now_ms))
+        self.highest.max(id_floor(now_ms)).max(keys::NUMBER_MIN)
     }
 }

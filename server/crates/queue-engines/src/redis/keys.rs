@@ -1,4 +1,4 @@
-//! Names of the keys, and the ids of messages. Both are part of the data format.
+//! Names of the keys, and the constants of the data format.
 //!
 //! All keys and channels begin with the `name` of the URL and `:`. No key ever expires, so the server deletes nothing by
 //! itself. `lua/queue.lua` and `lua/topic.lua` describe their content.
@@ -8,11 +8,12 @@ use cleave_protocol::QueueName;
 use crate::MessageId;
 
 /// Version of the data format. A later version is refused.
-pub(super) const FORMAT_VERSION: i64 = 1;
+pub(super) const FORMAT_VERSION: i64 = 2;
 
-/// Maximum number of queues. The id of a message is its number in the queue times this, plus the number of the queue. So
-/// an id alone tells the queue.
+/// Maximum number of queues. The ids of messages of format 1 depend on it, see `lua/queue.lua`.
 pub(super) const QUEUES_MAX: i64 = 1_000;
+/// The ids of new messages are above this. Scripts tell the messages of format 1 by their lower numbers.
+pub(super) const NUMBER_MIN: MessageId = 10_000_000_000_000;
 
 /// Parts of a queue, in the order in which `lua/queue.lua` expects their keys.
 const QUEUE_PARTS: [&str; 15] = [
@@ -84,34 +85,5 @@ impl Keys {
         let mut keys = self.of_queue(queue);
         keys.extend([self.subscriptions(), format!("{}:topic:{topic}:log", self.name)]);
         keys
-    }
-}
-
-/// Returns the id of a message from its number in its queue, and the number of the queue.
-pub(super) fn message_id(number: i64, queue: i64) -> MessageId {
-    number.saturating_mul(QUEUES_MAX).saturating_add(queue)
-}
-
-/// Returns the number of a message in its queue, and the number of the queue.
-pub(super) fn split_id(id: MessageId) -> (i64, i64) {
-    (id.div_euclid(QUEUES_MAX), id.rem_euclid(QUEUES_MAX))
-}
-
-/// Returns the number of a message as the scripts store it: with a fixed length, so that texts sort like numbers.
-pub(super) fn to_field(number: i64) -> String {
-    format!("{number:013}")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn id_contains_number_and_queue() {
-        for (number, queue, id) in [(1, 0, 1_000), (42, 7, 42_007), (3, 999, 3_999)] {
-            assert_eq!(message_id(number, queue), id);
-            assert_eq!(split_id(id), (number, queue));
-        }
-        assert_eq!(to_field(42), "0000000000042");
     }
 }

@@ -8,7 +8,6 @@ use cleave_protocol::api::queues::{LastError, Message, MessageState};
 use cleave_protocol::{QueueName, TraceContext};
 
 use super::failure::failed;
-use super::keys;
 use super::settings::to_ms;
 use crate::{
     Backoff, Envelope, FailedAttempt, Growth, Lease, NewMessage, Result, StoredMessage, link_to_span,
@@ -54,19 +53,19 @@ pub(super) fn text(value: Option<&str>) -> Bytes {
     Bytes::copy_from_slice(value.unwrap_or_default().as_bytes())
 }
 
-/// A lease as `lua/lease.lua` returns it: number, number of the lease, attempt, tries, timeout, time at which the message
+/// A lease as `lua/lease.lua` returns it: id, number of the lease, attempt, tries, timeout, time at which the message
 /// was sent, time from which the attempt was possible, order key, topic, envelope and body.
 pub(super) type LeaseAnswer = (i64, u32, u32, u32, u64, i64, i64, String, String, Bytes, Bytes);
 
 /// Converts a lease.
-pub(super) fn to_lease(answer: LeaseAnswer, queue: i64, until_ms: i64) -> Result<Lease> {
+pub(super) fn to_lease(answer: LeaseAnswer, queue_number: u16, until_ms: i64) -> Result<Lease> {
     let (id, lease_number, attempt, tries, timeout_ms, enqueued_ms, due_ms, key, topic, envelope, body) =
         answer;
-    let id = keys::message_id(id, queue);
     let envelope = parse_envelope(id, &envelope)?;
     Ok(Lease {
         id,
         lease_number,
+        queue_number,
         attempt,
         tries,
         until_ms,
@@ -86,21 +85,16 @@ pub(super) fn to_lease(answer: LeaseAnswer, queue: i64, until_ms: i64) -> Result
 
 /// A message as `lua/queue.lua` describes it: numbers and texts, envelope, and body unless it is large.
 pub(super) type MessageAnswer = (NumbersAnswer, TextsAnswer, Bytes, Option<Bytes>);
-/// Number, state, priority, due time, attempt, tries, time at which the message was sent, and size of the body.
+/// Id, state, priority, due time, attempt, tries, time at which the message was sent, and size of the body.
 type NumbersAnswer = (i64, String, i32, i64, u32, u32, i64, u64);
 /// Order key, topic, trace of the last attempt, and code and text of the last error.
 type TextsAnswer = (String, String, String, String, String);
 
 /// Converts a message.
-pub(super) fn to_stored(
-    answer: MessageAnswer,
-    queue: &QueueName,
-    queue_number: i64,
-) -> Result<StoredMessage> {
+pub(super) fn to_stored(answer: MessageAnswer, queue: &QueueName) -> Result<StoredMessage> {
     let (numbers, texts, envelope, body) = answer;
     let (id, state, priority, due_unix_ms, attempt, tries, enqueued_unix_ms, body_bytes) = numbers;
     let (key, topic, attempt_trace, error_code, error_text) = texts;
-    let id = keys::message_id(id, queue_number);
     let envelope = parse_envelope(id, &envelope)?;
     let function = envelope.function();
     Ok(StoredMessage {

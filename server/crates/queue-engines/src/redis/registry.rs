@@ -7,17 +7,16 @@ use cleave_protocol::QueueName;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::keys;
 use super::topics::StoredSubscription;
 use crate::engine::replace_watched;
-use crate::{MessageId, WatchedQueue, WatchedQueues};
+use crate::{WatchedQueue, WatchedQueues};
 
 /// Known queues.
 #[derive(Debug, Default)]
 pub(super) struct Registry {
     watched: watch::Sender<WatchedQueues>,
-    /// Names by number. Numbers change only if the server loses its data, and there are at most [`keys::QUEUES_MAX`].
-    names: Mutex<HashMap<i64, QueueName>>,
+    /// Names by number. Numbers change only if the server loses its data.
+    names: Mutex<HashMap<u16, QueueName>>,
     /// Subscriptions of all machines by queue, also those that the server has lost since.
     subscriptions: Mutex<HashMap<QueueName, StoredSubscription>>,
 }
@@ -50,7 +49,7 @@ impl Registry {
     }
 
     /// Remembers the number of a queue.
-    pub(super) fn learn(&self, number: i64, queue: &QueueName) {
+    pub(super) fn learn(&self, number: u16, queue: &QueueName) {
         self.names.lock().insert(number, queue.clone());
     }
 
@@ -72,22 +71,14 @@ impl Registry {
             .collect()
     }
 
-    /// Returns the number of a queue, if it is known.
-    pub(super) fn number_of(&self, queue: &QueueName) -> Option<i64> {
-        let names = self.names.lock();
-        let entry = names.iter().find(|(_, name)| *name == queue);
-        entry.map(|(number, _)| *number)
-    }
-
-    /// Returns the queue of a message, if it is known.
-    pub(super) fn queue_of(&self, id: MessageId) -> Option<QueueName> {
-        let (_, number) = keys::split_id(id);
+    /// Returns the queue with a number, if it is known.
+    pub(super) fn name_of(&self, number: u16) -> Option<QueueName> {
         self.names.lock().get(&number).cloned()
     }
 }
 
 /// Parses the entry of a queue: its number, whether it has calls, whether it is paused, and tries.
-fn parse(entry: &str) -> Option<(i64, WatchedQueue)> {
+fn parse(entry: &str) -> Option<(u16, WatchedQueue)> {
     let mut fields = entry.split(' ');
     let number = fields.next()?.parse().ok()?;
     let queue = WatchedQueue {
@@ -111,7 +102,6 @@ mod tests {
             .into();
         registry.update(entries.clone());
         let mail = QueueName::parse("mail").unwrap();
-        assert_eq!(registry.number_of(&mail), Some(7));
         let expected = WatchedQueue {
             calls: true,
             paused: false,
@@ -121,8 +111,8 @@ mod tests {
             **watch.borrow_and_update(),
             HashMap::from([(mail.clone(), expected)])
         );
-        assert_eq!(registry.queue_of(42_007), Some(mail));
-        assert_eq!(registry.queue_of(42_008), None);
+        assert_eq!(registry.name_of(7), Some(mail));
+        assert_eq!(registry.name_of(8), None);
         registry.update(entries);
         assert!(!watch.has_changed().unwrap());
     }

@@ -7,11 +7,12 @@ use std::sync::LazyLock;
 use ::redis::aio::MultiplexedConnection;
 use ::redis::{Cmd, ErrorKind, RedisError, RedisResult, Script, ServerErrorKind, ToRedisArgs, Value};
 
-/// Text that the scripts about queues, new messages, attempts, selections and topics share.
+/// Text that the scripts about queues, new messages, attempts, selections, the counter and topics share.
 const QUEUE: &str = include_str!("lua/queue.lua");
 const INSERT: &str = include_str!("lua/insert.lua");
 const ATTEMPT: &str = include_str!("lua/attempt.lua");
 const SELECT: &str = include_str!("lua/select.lua");
+const COUNTER: &str = include_str!("lua/counter.lua");
 const TOPIC: &str = include_str!("lua/topic.lua");
 
 macro_rules! scripts {
@@ -26,7 +27,7 @@ macro_rules! scripts {
 }
 
 scripts! {
-    ENQUEUE = [QUEUE, INSERT], "lua/enqueue.lua";
+    ENQUEUE = [QUEUE, COUNTER, INSERT], "lua/enqueue.lua";
     LEASE = [QUEUE], "lua/lease.lua";
     READY = [QUEUE], "lua/ready.lua";
     SETTLE = [QUEUE, ATTEMPT], "lua/settle.lua";
@@ -37,15 +38,15 @@ scripts! {
     IDS = [QUEUE], "lua/ids.lua";
     RETRY = [QUEUE, SELECT], "lua/retry.lua";
     EDIT = [QUEUE], "lua/edit.lua";
-    CREATE = [QUEUE, INSERT], "lua/create.lua";
+    CREATE = [QUEUE, COUNTER, INSERT], "lua/create.lua";
     PAUSE = [QUEUE], "lua/pause.lua";
-    FEED = [QUEUE, INSERT], "lua/feed.lua";
+    FEED = [QUEUE, COUNTER, INSERT], "lua/feed.lua";
     PUBLISH = [TOPIC], "lua/publish.lua";
     SUBSCRIBE = [TOPIC], "lua/subscribe.lua";
     CLEAN = [TOPIC], "lua/clean.lua";
     TOPIC_STATUS = [TOPIC], "lua/topic_status.lua";
     TIMERS = [], "lua/timers.lua";
-    RAISE = [], "lua/raise.lua";
+    RAISE = [COUNTER], "lua/raise.lua";
     PROBE = [], "lua/probe.lua";
 }
 

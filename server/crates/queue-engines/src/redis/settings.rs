@@ -26,6 +26,7 @@ struct QueueSettings<'a> {
     queue: &'a str,
     channel: &'a str,
     queues_max: i64,
+    number_min: i64,
     messages_max: u64,
     /// Larger bodies are stored apart from the others.
     page_bytes_max: usize,
@@ -53,6 +54,7 @@ pub(super) fn of_queue(queue: &QueueName, options: &QueueOptions, channel: &str)
         queue: queue.as_str(),
         channel,
         queues_max: keys::QUEUES_MAX,
+        number_min: keys::NUMBER_MIN,
         messages_max: options.messages_max,
         page_bytes_max: PAGE_BODY_BYTES_MAX,
         answer_bytes_max: ANSWER_BYTES_MAX,

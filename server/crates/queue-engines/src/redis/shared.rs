@@ -16,8 +16,7 @@ use super::link::ServerLink;
 use super::message::{self, LeaseAnswer};
 use super::registry::Registry;
 use super::script::{self, Call};
-use super::settings::to_ms;
-use super::{keys, settings};
+use super::settings::{self, to_ms};
 use crate::{EngineOptions, Error, Fence, Lease, Result, Settled, Settlement};
 
 /// Maximum number of messages in one lease operation.
@@ -79,11 +78,11 @@ impl Shared {
 
     /// Returns the queue of a message, or `None` if there is no such queue.
     pub(super) async fn queue_of(&self, fence: Fence) -> Result<Option<QueueName>> {
-        if let Some(queue) = self.registry.queue_of(fence.id) {
+        if let Some(queue) = self.registry.name_of(fence.queue_number) {
             return Ok(Some(queue));
         }
         self.refresh().await?;
-        Ok(self.registry.queue_of(fence.id))
+        Ok(self.registry.name_of(fence.queue_number))
     }
 
     /// Leases messages.
@@ -93,10 +92,10 @@ impl Shared {
             .arg(count.min(LEASES_MAX))
             .arg(to_ms(length));
         let answer = decode(self.link.call(call).await?)?;
-        let (number, until_ms, leases): (i64, i64, Vec<LeaseAnswer>) = answer;
+        let (number, until_ms, leases): (u16, i64, Vec<LeaseAnswer>) = answer;
         if let Some(highest) = leases.iter().map(|lease| lease.0).max() {
             self.registry.learn(number, queue);
-            self.link.ids.lock().see(keys::message_id(highest, number));
+            self.link.ids.lock().see(highest);
         }
         if let Some(subscription) = &self.options.queue(queue).subscription
             && self.lagging.lock().contains(queue)
@@ -172,9 +171,8 @@ fn settle_arguments(
     delay: Option<Duration>,
     [code, text]: [Option<&str>; 2],
 ) -> Vec<Bytes> {
-    let (number, _) = keys::split_id(fence.id);
     vec![
-        keys::to_field(number).into(),
+        message::number(fence.id),
         message::number(fence.lease_number),
         Bytes::from_static(outcome.as_bytes()),
         message::text(trace),

@@ -97,6 +97,7 @@ fn lease_ends_at_its_time_and_with_its_number() {
     let fence = |lease_number| Fence {
         id: 1,
         lease_number,
+        queue_number: 0,
         trace: None,
     };
     assert!(head.is_leased(&fence(1), 999));

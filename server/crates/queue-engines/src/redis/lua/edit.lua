@@ -1,8 +1,8 @@
--- Changes a message that is neither leased nor done. Arguments: id, changes, and the body or nothing.
+-- Changes a message that is neither leased nor done. Arguments: public id, changes, and the body or nothing.
 --
 -- Returns 1, or 0 if there is no such message.
 
-local id, changes, body = ARGV[2], cjson.decode(ARGV[3]), ARGV[4]
+local id, changes, body = from_public(ARGV[2]), cjson.decode(ARGV[3]), ARGV[4]
 local m = read(id)
 if not m or m[STATE] == 'leased' or m[STATE] == 'done' then return 0 end
 -- A move must be able to release its copies while the memory is full.

@@ -1,7 +1,7 @@
 -- Stores messages. Has the arguments of `store` below for each of them.
 --
--- Returns for each message its id, which contains the number of its queue, or the reason why it was rejected: -1 if the
--- queue is full, -2 if there are too many queues, -3 if the queue has messages of the other kind.
+-- Returns for each message its public id, or the reason why it was rejected: -1 if the queue is full, -2 if there are too
+-- many queues, -3 if the queue has messages of the other kind.
 
 -- Returns the id of the message whose dedupe key the queue still remembers.
 local function find_first(key)
@@ -16,7 +16,7 @@ local function store(calls, tries, backoff, is_fixed, timeout, delay, priority, 
   local queue, rejection = register(calls, tries)
   if not queue then return rejection end
   local first = dedupe ~= '' and find_first(dedupe)
-  if first then return tonumber(first) * settings.queues_max + queue end
+  if first then return to_public(tonumber(first)) end
   if redis.call('XLEN', MESSAGES) - redis.call('ZCARD', DONE) >= settings.messages_max then return -1 end
   local m = new(priority, tries, backoff, is_fixed, timeout, key, dedupe, '', now, now + tonumber(delay))
   local number = insert(m, envelope, body)
@@ -24,7 +24,7 @@ local function store(calls, tries, backoff, is_fixed, timeout, delay, priority, 
     redis.call('HSET', DEDUPE, dedupe, to_id(number))
     redis.call('ZREM', FORGET, dedupe)
   end
-  return number * settings.queues_max + queue
+  return number
 end
 
 local FIELDS = 11

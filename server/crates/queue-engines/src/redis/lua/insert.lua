@@ -3,7 +3,7 @@
 -- The last two arguments. A counter that is not above `floor` may have been lost or set back, and continues after
 -- `highest`, which no used number exceeds.
 local highest = tonumber(table.remove(ARGV))
-local floor = math.max(tonumber(table.remove(ARGV)), tonumber(redis.call('GET', FLOOR)) or 1)
+local floor = tonumber(table.remove(ARGV))
 
 -- Returns the number of the queue, which is created if necessary. Returns nil and a reply if the queue rejects the
 -- message.
@@ -27,14 +27,17 @@ local function new(priority, tries, backoff, is_fixed, timeout, key, dedupe, top
     sent, 0, key, dedupe, topic, 0, 0, '', '', ''}
 end
 
+local function next_number()
+  local last = read_counter(FLOOR, settings.number_min, settings.queues_max)
+  if last <= floor then last = highest end
+  return math.max(last, former_public_max()) + 1
+end
+
 -- Stores a message and returns its number.
 local function insert(m, envelope, body)
-  local number = redis.call('HINCRBY', INFO, 'last', 1)
-  if number <= floor then
-    number = math.max(floor, highest) + 1
-    redis.call('HSET', INFO, 'last', number)
-  end
+  local number = next_number()
   local id = to_id(number)
+  redis.call('SET', FLOOR, id)
   m[BYTES] = #body
   if #body > settings.page_bytes_max then
     redis.call('HSET', BODIES, id, body)

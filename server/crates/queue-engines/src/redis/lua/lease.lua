@@ -33,7 +33,8 @@ local function lease(id, m)
     unblock(m[KEY])
   end
   local envelope, body = content(id, m, math.huge)
-  return {tonumber(id), m[LEASE], m[ATTEMPT], m[TRIES], m[TIMEOUT], m[SENT], due, m[KEY], m[TOPIC], envelope, body}
+  local public = to_public(tonumber(id))
+  return {public, m[LEASE], m[ATTEMPT], m[TRIES], m[TIMEOUT], m[SENT], due, m[KEY], m[TOPIC], envelope, body}
 end
 
 local queue, _, paused = find_queue()

@@ -6,8 +6,8 @@
 
 -- QUEUES    hash of all queues: name -> number, whether the messages are calls, whether it is paused, tries
 -- TIMERS    sorted set of all queues by the time of their next maintenance
--- FLOOR     number that those of all new messages exceed, if a queue has come from another engine
--- INFO      hash: `last` is the number of the newest message, `start` the time at which the rate allows an attempt
+-- FLOOR     number that those of all new messages exceed: the counter, which all queues share
+-- INFO      hash: `last` is the highest number of format 1, `start` the time at which the rate allows an attempt
 -- MESSAGES  stream: envelopes and bodies. The id of an entry is the number of the message
 -- STATES    hash: id -> state, with the fields below
 -- BODIES    hash: id -> body, if it is large or was changed
@@ -63,15 +63,49 @@ end
 -- Returns true if the memory of the server is full. Later writes of the script succeed nevertheless. Raises an error if
 -- the server accepts no writes at all.
 local function is_memory_full()
-  -- The field exists, so this changes nothing. Redis refuses it while the memory is full.
+  -- A missing field means 0, so this changes nothing. Redis refuses it while the memory is full.
   local reply = redis.pcall('HSETNX', INFO, 'last', 0)
   redis.call('HDEL', INFO, '')
   return type(reply) == 'table'
 end
 
--- Returns the id of a message: its number with a fixed length, so that ids sort like numbers.
+-- Outside of the scripts, a message has a public id, which is its number. Only messages of format 1 differ. Each queue
+-- counted its own, and their public id is their number times `queues_max`, plus the number of the queue. Their numbers
+-- are below `number_min`, and their public ids are below those of all later messages of the queue.
+
+-- Returns the id of a message: its number with a fixed length, so that ids sort like numbers. An id of format 1 lacks
+-- the last three digits of its public id, so both kinds sort together.
 local function to_id(number)
-  return string.format('%013d', number)
+  return string.format(number < settings.number_min and '%013d' or '%016d', number)
+end
+
+local former_max
+
+-- Returns the highest public id of format 1 in the queue.
+local function former_public_max()
+  if not former_max then
+    local last = tonumber(redis.call('HGET', INFO, 'last') or 0)
+    former_max = last * settings.queues_max + tonumber(find_queue() or 0)
+  end
+  return former_max
+end
+
+local function to_public(number)
+  if number >= settings.number_min then return number end
+  return number * settings.queues_max + former_public_max() % settings.queues_max
+end
+
+-- Returns the highest number that a message can have if its public id is not above this one.
+local function number_up_to(public)
+  if public > former_public_max() then return public end
+  return math.max(math.floor((public - former_public_max() % settings.queues_max) / settings.queues_max), 0)
+end
+
+-- Returns the id for a public id in an argument. If the queue cannot have that, no message has the result.
+local function from_public(argument)
+  local public = tonumber(argument)
+  local number = number_up_to(public)
+  return to_id(to_public(number) == public and number or 0)
 end
 
 local function read(id)
@@ -96,7 +130,7 @@ end
 local function describe(id, m, bytes_max)
   local envelope, body = content(id, m, bytes_max)
   return {
-    {tonumber(id), m[STATE], m[PRIORITY], m[DUE], m[ATTEMPT], m[TRIES], m[SENT], m[BYTES]},
+    {to_public(tonumber(id)), m[STATE], m[PRIORITY], m[DUE], m[ATTEMPT], m[TRIES], m[SENT], m[BYTES]},
     {m[KEY], m[TOPIC], m[TRACE], m[ERROR_CODE], m[ERROR_TEXT]},
     envelope,
     body
@@ -131,7 +165,7 @@ local function unblock(key)
   if not first then return end
   redis.call('ZREM', BLOCKED, first)
   redis.call('HINCRBY', SLOTS, key, 3)
-  local id = string.sub(first, -13)
+  local id = string.sub(first, #prefix + 1)
   local m = read(id)
   m[IS_NEW] = 1
   m[DUE] = math.max(m[DUE], now)

@@ -1,12 +1,13 @@
 -- Makes selected dead messages ready again in steps, oldest first, so that they keep their order.
 --
--- Arguments: conditions, lowest number, and the ids or nothing. Returns the lowest number of the next step or -1 after
--- the last one, and the number of messages.
+-- Arguments: conditions, lowest number, and public ids or nothing. Returns the lowest number of the next step or -1
+-- after the last one, and the number of messages.
 
 local bottom = tonumber(ARGV[3])
 local ids
 if #ARGV > 3 then
-  ids = {unpack(ARGV, 4)}
+  ids = {}
+  for i = 4, #ARGV do ids[#ids + 1] = from_public(ARGV[i]) end
 else
   ids = redis.call('ZRANGEBYSCORE', DEAD, bottom, '+inf', 'LIMIT', 0, 200)
 end

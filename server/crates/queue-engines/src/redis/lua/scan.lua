@@ -1,10 +1,12 @@
 -- Lists, counts or deletes selected messages in steps, newest first, so that no script takes long.
 --
--- Arguments: conditions, action (`list`, `count` or `delete`), highest number, maximum number of messages, and their
--- ids or nothing. Returns the highest number of the next step, or -1 after the last one, the number of selected
--- messages, and the messages if they are listed.
+-- Arguments: conditions, action (`list`, `count` or `delete`), highest public id, maximum number of messages, and their
+-- public ids or nothing. Returns the highest public id of the next step, or -1 after the last one, the number of
+-- selected messages, and the messages if they are listed.
 
-local action, top, limit = ARGV[3], tonumber(ARGV[4]), tonumber(ARGV[5])
+local action, public_top, limit = ARGV[3], tonumber(ARGV[4]), tonumber(ARGV[5])
+local given = {unpack(ARGV, 6)}
+local top = number_up_to(public_top)
 local STEP = 200
 -- Maximum size of sets that are read completely.
 local GATHERED_MAX = 1000
@@ -16,7 +18,7 @@ local function gather(sets)
   if size > GATHERED_MAX then return nil end
   for _, set in ipairs(sets) do
     for _, member in ipairs(redis.call('ZRANGE', set, 0, -1)) do
-      local id = string.sub(member, -13)
+      local id = set == BLOCKED and string.sub(member, struct.unpack('>H', member) + 3) or member
       if tonumber(id) <= top then ids[#ids + 1] = id end
     end
   end
@@ -26,7 +28,11 @@ end
 
 -- Returns the next ids, newest first, which may have messages in other states.
 local function next_ids()
-  if #ARGV > 5 then return {unpack(ARGV, 6)} end
+  if #given > 0 then
+    local ids = {}
+    for i, public in ipairs(given) do ids[i] = from_public(public) end
+    return ids
+  end
   local set = ({done = DONE, dead = DEAD})[filter.state]
   if set then return redis.call('ZREVRANGEBYSCORE', set, top, '-inf', 'LIMIT', 0, STEP) end
   local sets = ({ready = {READY, DELAYED, BLOCKED}, leased = {LEASED}})[filter.state]
@@ -41,7 +47,7 @@ end
 
 local ids = next_ids()
 local count, messages, bytes = 0, {}, 0
-for _, id in ipairs(ids) do
+for i, id in ipairs(ids) do
   if count == limit or bytes >= settings.answer_bytes_max then break end
   local m = read(id)
   if m and is_selected(m) then
@@ -55,7 +61,7 @@ for _, id in ipairs(ids) do
       erase(id, m)
     end
   end
-  top = tonumber(id) - 1
+  public_top = (given[i] and tonumber(given[i]) or to_public(tonumber(id))) - 1
 end
 announce()
-return {#ids == 0 and -1 or top, count, messages}
+return {#ids == 0 and -1 or public_top, count, messages}

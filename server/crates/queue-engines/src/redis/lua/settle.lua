@@ -30,7 +30,8 @@ local function extend(id, m, length)
   return m[DUE]
 end
 
-local function settle(id, lease, outcome, trace, delay, code, text)
+local function settle(public, lease, outcome, trace, delay, code, text)
+  local id = from_public(public)
   local m = read(id)
   if not m or m[LEASE] ~= tonumber(lease) then return {0, 0} end
   if outcome == 'done' and is_unsettled(id, m) then

@@ -202,6 +202,7 @@ impl Batch<'_> {
         let lease = Lease {
             id: candidate.id,
             lease_number: candidate.lease_number + 1,
+            queue_number: 0,
             attempt: candidate.attempt + 1,
             tries: candidate.tries,
             until_ms: group.until_ms,
