@@ -29,8 +29,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 #[command(after_help = "\
 The backup contains handlers, state, queues, objects, the key of the cluster, machines and tokens, as a consistent
 snapshot. It does not contain cleave.toml or data in external servers; the command lists those servers. Run the command
-on the node's machine, as the node's user or as root. The node continues to serve. If a store is lost or damaged, or a
-queue is moving, the backup warns about what it lacks, and does not replace a more complete one.
+on the node's machine, as the node's user or as root. The node continues to serve. If a store is lost or damaged, the
+backup warns about what it lacks, and does not replace a more complete one. While a queue is moving, the command fails.
 
 EXAMPLES:
   cleave backup shop.tar.gz                           of the running node

@@ -286,7 +286,7 @@ fn run_on_data(home: &Home, command: &str) -> CommandOutput {
 
 #[test]
 #[ignore = "needs redis"]
-fn backup_during_a_move_replaces_no_other_and_restore_names_a_later_one() {
+fn backup_during_a_move_is_refused_and_restore_names_a_later_one() {
     let mut server = servers::redis(&[]);
     let url = format!("redis://default:hunter2@{}", server.host());
     let mut home = Home::with(&[]).start();
@@ -296,7 +296,7 @@ fn backup_during_a_move_replaces_no_other_and_restore_names_a_later_one() {
     server.kill();
     restart_in_move(&mut home, ["sqlite", &url]);
     let new_file = home.data().with_extension("new").display().to_string();
-    let online = run(&home, &["backup", &new_file]).ok();
+    let online = run(&home, &["backup", &new_file]).failed(1);
     home.interrupt();
     for output in [online, run_on_data(&home, "backup").failed(1)] {
         assert!(output.stderr.contains("`orders` moves"), "{}", output.stderr);

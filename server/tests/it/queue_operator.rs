@@ -287,7 +287,7 @@ impl Operator {
         });
     }
 
-    /// Makes a backup, which must warn during a move, and only then. The move can end meanwhile.
+    /// Makes a backup, which must fail during a move, and only then. The move can end meanwhile.
     fn try_backup(&self) {
         let is_moving = || {
             let response = self.home.api.send(Req::get("/api/v1/queues/jobs/move"));
@@ -298,11 +298,12 @@ impl Operator {
 
         let was_moving = is_moving();
         let output = cleave(&["backup", &file.to_string_lossy(), "--server", &self.home.url()]);
-        let said = output.ok().stderr;
-        if said.contains("`jobs` moves") {
-            assert!(was_moving, "{said}");
+        if output.stderr.contains("`jobs` moves") {
+            assert!(was_moving, "{}", output.stderr);
+            output.failed(1);
         } else {
-            assert!(!is_moving(), "a backup during a move has no warning");
+            output.ok();
+            assert!(!is_moving(), "a backup was made during a move");
         }
     }
 

@@ -50,7 +50,7 @@ pub struct Manifest {
     pub gaps: Vec<Gap>,
 }
 
-/// Something that was lost, damaged or moving when a backup was made.
+/// Something that was lost or damaged when a backup was made.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
     pub name: String,

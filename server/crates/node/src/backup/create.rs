@@ -70,7 +70,7 @@ pub fn create(
     let mut databases = begin_snapshots(data, &DATABASES);
     databases.extend(begin_snapshots(data, &sql_databases(data)?));
     drop(pause);
-    let mut found = queue_moves::moving(data, &copies);
+    queue_moves::check_none_since(&copies, data)?;
 
     if with_traces {
         databases.extend(begin_snapshots(data, &TRACE_DATABASES));
@@ -78,7 +78,7 @@ pub fn create(
     let deployments = FolderLock::acquire(&data.join("handlers"));
     copy_files(data, &copies)?;
     undo_unfinished_deployment(data, &copies)?;
-    found.extend(gaps::remove_damaged_documents(&copies)?);
+    let mut found = gaps::remove_damaged_documents(&copies)?;
     replace_broken_links(data, &copies)?;
     replace_refused_files(data, &copies)?;
     copy_last_good_versions(data, &copies)?;

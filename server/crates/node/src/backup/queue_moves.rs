@@ -3,27 +3,29 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use anyhow::{Result, bail};
 use cleave_broker::queue::{EngineAddress, StoredMove, stored_moves};
 use cleave_protocol::format::shell_word;
 
-use super::archive::Gap;
 use crate::origin::Origin;
 
-/// Returns the queues that were moving when the snapshots began. `copies` has the records from before them.
-pub(super) fn moving(data: &Path, copies: &Path) -> Vec<Gap> {
-    // A damaged file is a gap itself.
-    let before = stored_moves(copies).unwrap_or_default();
-    let mut moves = stored_moves(data).unwrap_or_default();
-    moves.retain(|queue, now| !now.is_complete || before.get(queue) != Some(&*now));
+/// Fails if a queue is moving, or has moved since `earlier` got its records. No snapshot of `queue.db` fits what the
+/// server has then, so a restore could lose or double messages.
+pub(super) fn check_none_since(earlier: &Path, data: &Path) -> Result<()> {
+    // A damaged file is a gap of the backup.
+    let [before, now] = [earlier, data].map(|directory| stored_moves(directory).unwrap_or_default());
 
-    let gap = |queue| {
-        let reason = format!(
-            "the queue `{queue}` moves, so a restore can double or lose its messages; make another backup when \
-             `cleave queue move {queue}` has ended"
+    let unfinished = before.iter().filter(|(_, then)| !then.is_complete);
+    let changed = now
+        .iter()
+        .filter(|(queue, last)| before.get(*queue) != Some(*last));
+    if let Some((queue, _)) = unfinished.chain(changed).next() {
+        bail!(
+            "the queue `{queue}` moves between two engines, so a backup could lose or double its messages; on the \
+             running node, wait for the end with `cleave queue move {queue}`, then make the backup"
         );
-        Gap::new(&format!("a settled state of the queue {queue}"), reason)
-    };
-    moves.keys().map(gap).collect()
+    }
+    Ok(())
 }
 
 /// Describes the queues whose messages are not where a backup expects them. `data` still has the former data.
@@ -37,6 +39,7 @@ pub(super) fn warnings(data: &Path, unpacked: &Path) -> Vec<String> {
     let mut warnings = Vec::new();
     for queue in queues {
         let text = match (former.get(queue), restored.get(queue)) {
+            // Only earlier versions made such backups.
             (_, Some(then)) if !then.is_complete => format!(
                 "was moving to {} during the backup; the move continues, and can double messages, so check the queue",
                 then.to.shown()

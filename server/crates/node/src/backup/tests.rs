@@ -294,6 +294,28 @@ fn link_is_not_replaced_and_nothing_changes() {
 }
 
 #[test]
+fn backup_is_refused_while_a_queue_moves() {
+    let harness = Harness::new();
+    let record_move = |is_complete: bool| {
+        let records = serde_json::json!({"orders": {
+            "id": 7, "from": "redis://127.0.0.1", "to": "sqlite", "was_paused": false, "copied": 0,
+            "is_complete": is_complete, "batch": []
+        }});
+        fs::write(harness.path("data/queue-moves.json"), records.to_string()).unwrap();
+    };
+
+    record_move(false);
+    let refused = harness.create(&mut Counter::default()).unwrap_err().to_string();
+    assert!(refused.contains("`cleave queue move orders`"), "{refused}");
+    assert_eq!(harness.names(""), ["data"]);
+
+    record_move(true);
+    assert!(harness.create(&mut Counter::default()).unwrap().gaps.is_empty());
+    // The whole move lies between the copy of the records and the snapshot.
+    assert!(queue_moves::check_none_since(&harness.path(""), &harness.path("data")).is_err());
+}
+
+#[test]
 fn stopped_backup_leaves_no_files() {
     let harness = Harness::new();
     for step in [1, 4] {
