@@ -7,9 +7,10 @@ use std::time::Instant;
 
 use cleave_protocol::api::placement::Mode;
 use cleave_queue_engines::conformance::servers::{self, Server};
+use http::Method;
 use serde_json::{Value, json};
 
-use crate::support::{FailureReport, Home, MessageHistory, Req, send_signal, wait_for};
+use crate::support::{FailureReport, Home, MessageHistory, Req, blob_user, send_signal, wait_for};
 
 /// Number of failovers under load: one after a crash, and one after a freeze.
 const FAILOVERS: u32 = 2;
@@ -132,6 +133,47 @@ fn next_home_node_continues_with_state_handlers_and_placement() {
     home.wait_until_home();
     home.wait_serving("catalog");
     assert_eq!(add_item(&home)["result"]["ok"][0]["quantity"], 4);
+}
+
+#[test]
+#[ignore = "needs postgres"]
+fn objects_are_refused_unless_the_next_home_node_has_them() {
+    let server = servers::postgres(&[]);
+    let deploy = |home: &Home| {
+        let request = Req::new(Method::PUT, "/api/v1/handlers/gallery");
+        home.api.send(request.body("application/wasm", blob_user()))
+    };
+    let call = |home: &Home, function: &str, x: u32| {
+        let response = home.call_within("test:blob-user/blobs", function, &json!([x]), Some(30_000));
+        response.expect::<Value>()["result"].clone()
+    };
+
+    let mut home = Home::with(&[]).more_rules(&store(&server)).start();
+    let refused = deploy(&home);
+    assert!(!refused.status.is_success(), "{}", refused.text());
+    assert!(
+        refused.text().contains("`shared_blobs = true`"),
+        "{}",
+        refused.text()
+    );
+    home.interrupt();
+
+    let shared = store(&server) + "shared_blobs = true\n";
+    let mut first = Home::with(&[]).more_rules(&shared).stand_by();
+    first.wait_until_home();
+    let mut second = Home::with(&[]).more_rules(&shared).stand_by();
+    second.wait_logged("standing by");
+    let deployed = deploy(&first);
+    assert!(deployed.status.is_success(), "{}", deployed.text());
+    first.wait_serving("gallery");
+    assert_eq!(call(&first, "store", 2), json!(0));
+
+    let [volume, mount] = [&first, &second].map(|home| home.data().join("blobs"));
+    std::os::unix::fs::symlink(volume, mount).expect("a standby has no folder of objects");
+    first.interrupt();
+    second.wait_until_home();
+    second.wait_serving("gallery");
+    assert_eq!(call(&second, "sum", 0), json!(4_096));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use cleave_broker::queue::EngineAddress;
-use cleave_common::toml_document::values::{secret, text};
+use cleave_common::toml_document::values::{boolean, secret, text};
 use cleave_common::toml_document::{Located, Section};
 use cleave_protocol::{InvalidInput, invalid};
 
@@ -23,6 +23,8 @@ pub struct Store {
     pub secret: Secret,
     /// Time after which another node takes over if the home node is silent.
     pub takeover_after: Duration,
+    /// True if every node that can become home has the same folder of objects.
+    pub has_shared_blobs: bool,
 }
 
 /// A secret, or the variable that has it.
@@ -81,6 +83,7 @@ pub(super) fn read(root: &mut Section<'_, '_>) -> Option<Store> {
         });
     // Below a second, a busy server would end the home node.
     let takeover_after = section.get("takeover_after", duration(Duration::from_secs(1)..=MINUTE));
+    let has_shared_blobs = section.get("shared_blobs", boolean).unwrap_or(false);
     section.report_unknown_keys();
     if !section.has("secret") {
         let reason =
@@ -96,6 +99,7 @@ pub(super) fn read(root: &mut Section<'_, '_>) -> Option<Store> {
         engine: engine?,
         secret: sealing.value,
         takeover_after: takeover_after.unwrap_or(Duration::from_secs(4)),
+        has_shared_blobs,
     })
 }
 

@@ -10,6 +10,7 @@ use cleave_runtime::code_cleanup::is_own_name;
 
 use crate::backup::OBJECTS;
 use crate::databases::MIGRATED_FOLDER;
+use crate::stores::folder_id;
 
 /// Users may fill `handlers`, `files` and `databases` before the first start, so those are not listed. Cleave's own
 /// databases are recognized by their content.
@@ -35,7 +36,8 @@ pub(super) fn foreign_entry(directory: &Path) -> Option<PathBuf> {
         .into_iter()
         .chain(documents)
         .map(|name| directory.join(name));
-    paths.find(|path| has_content(path))
+    // A new home node can share the objects of another one, which has given their folder an id.
+    paths.find(|path| has_content(path) && !path.join(folder_id::FILE).exists())
 }
 
 /// A directory that was put together by hand can lack any of these signs.
@@ -57,5 +59,21 @@ fn has_content(path: &Path) -> bool {
     match fs::read_dir(path) {
         Ok(mut entries) => entries.next().is_some(),
         Err(_) => path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn objects_of_another_home_node_are_not_foreign() {
+        let directory = tempfile::tempdir().unwrap();
+        let objects = directory.path().join(OBJECTS);
+        fs::create_dir_all(objects.join("gallery")).unwrap();
+        assert_eq!(foreign_entry(directory.path()).as_ref(), Some(&objects));
+
+        fs::write(objects.join(folder_id::FILE), "id").unwrap();
+        assert_eq!(foreign_entry(directory.path()), None);
     }
 }

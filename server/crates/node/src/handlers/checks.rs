@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use cleave_call::rejection::Rejection;
 use cleave_config::Config;
 use cleave_protocol::HandlerName;
+use cleave_runtime::artifact::Artifact;
 use cleave_wiring::compat;
 
 use super::{Entry, HandlerTable, Handlers, Version};
@@ -92,6 +93,24 @@ impl Handlers {
             .refusals(newer, &self.config)
             .remove(name)
             .map_or(Ok(()), Err)
+    }
+
+    /// Refuses a component whose objects the next home node would not find.
+    pub(super) fn check_objects(&self, artifact: &Artifact) -> Result<(), Rejection> {
+        let is_lost_in_failover = self
+            .config
+            .store
+            .as_ref()
+            .is_some_and(|store| !store.has_shared_blobs);
+        if is_lost_in_failover && artifact.uses("wasi:blobstore/") {
+            return Err(Rejection::new(
+                "it imports `wasi:blobstore`, whose objects are on one machine, but with [store] another one can \
+                 become the home node",
+                "mount one volume at `blobs` in the data directories of all home nodes, write `shared_blobs = true` \
+                 under [store], and restart them; a single home node needs only that key",
+            ));
+        }
+        Ok(())
     }
 
     /// Refuses further handlers for which the placement has no child nodes.

@@ -278,6 +278,7 @@ impl Handlers {
             |refusal: Rejection| Rejection::new(refusal.reason, self.config.locate_hint(&refusal.remedy));
         let accepted = compiled.ok_or_else(unexpected_failure)?.map_err(locate)?;
         let artifact = &accepted.artifact;
+        self.check_objects(artifact)?;
         let settings = section.changed_settings(name);
         let started = self.runtime.try_start_with(name, artifact, terms, settings).await;
         started.map_err(locate)?;
