@@ -145,6 +145,7 @@ impl EmulatedStream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let now = Instant::now();
+        self.timer.observe(now);
         self.flush_due(socket, cx, now)?;
         self.enqueue_received(socket, cx, now)?;
         let before = buffer.remaining();

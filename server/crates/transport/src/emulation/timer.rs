@@ -1,38 +1,82 @@
-//! `PreciseTimer`: wakes a task with a precision of about 10 µs. Tokio's timers have a resolution of 1 ms.
+//! `PreciseTimer`: lets a task run at a given time. Tokio's timers have a resolution of 1 ms.
 //!
 //! All timers share one thread, `emulation-timer`, which starts with the first timer. It keeps the due times in a
 //! heap and sleeps until the next one.
+//!
+//! Waking that thread and then the task can take longer than a short delay itself. So a timer wakes its task early, by the
+//! time that this usually takes. A task that is too early yields until its time.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::task::{Context, Waker};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
+
+/// Change of the lead after each wake-up.
+const LEAD_STEP: Duration = Duration::from_micros(10);
+/// Longest lead. It limits the CPU time of a task that is too early.
+const LEAD_MAX: Duration = Duration::from_micros(300);
 
 /// The timer of one task. Keeps the earliest time that was set.
 #[derive(Debug, Default)]
 pub(crate) struct PreciseTimer {
-    set_for: Option<(Instant, Waker)>,
+    alarm: Option<Alarm>,
+    /// Time by which the task is woken early. It approaches the median time of a wake-up, because it grows if the task is
+    /// late and shrinks if it is early.
+    lead: Duration,
+    /// The last time for which the task was early.
+    yields_until: Option<Instant>,
+}
+
+/// A wake-up for which the task waits.
+#[derive(Debug)]
+struct Alarm {
+    rings_at: Instant,
+    due: Instant,
+    waker: Waker,
 }
 
 impl PreciseTimer {
-    /// Wakes the current task at `due`, unless it will be woken earlier.
+    /// Tells the timer that its task runs. So it learns if the wake-up was late.
+    pub(crate) fn observe(&mut self, now: Instant) {
+        let rung = self.alarm.take_if(|alarm| alarm.rings_at <= now);
+        if rung.is_some_and(|alarm| alarm.due < now) {
+            self.lead = (self.lead + LEAD_STEP).min(LEAD_MAX);
+        }
+    }
+
+    /// Wakes the current task at `due` or shortly before it, unless it will be woken earlier.
     pub(crate) fn set(&mut self, due: Instant, cx: &Context<'_>) {
         self.set_for(due, cx.waker());
     }
 
-    /// Wakes another task at `due`, unless it will be woken earlier.
+    /// Wakes another task at `due` or shortly before it, unless it will be woken earlier.
     pub(crate) fn set_for(&mut self, due: Instant, waker: &Waker) {
-        let now = Instant::now();
-        let is_set = self
-            .set_for
-            .as_ref()
-            .is_some_and(|(set, woken)| *set <= due && *set > now && woken.will_wake(waker));
-        if !is_set {
-            self.set_for = Some((due, waker.clone()));
-            TimerThread::get().wake_at(due, waker.clone());
+        self.set_at(Instant::now(), due, waker);
+    }
+
+    fn set_at(&mut self, now: Instant, due: Instant, waker: &Waker) {
+        let covers = |alarm: &Alarm| alarm.due <= due && alarm.rings_at > now && alarm.waker.will_wake(waker);
+        if self.alarm.as_ref().is_some_and(covers) {
+            return;
         }
+
+        if due <= now + self.lead || self.yields_until == Some(due) {
+            if self.yields_until.replace(due) != Some(due) {
+                self.lead = self.lead.saturating_sub(LEAD_STEP);
+            }
+            waker.wake_by_ref();
+            return;
+        }
+
+        let rings_at = due - self.lead;
+        TimerThread::get().wake_at(rings_at, waker.clone());
+        self.alarm = Some(Alarm {
+            rings_at,
+            due,
+            waker: waker.clone(),
+        });
     }
 }
 
@@ -112,9 +156,40 @@ impl Timers {
 mod tests {
     use std::future::poll_fn;
     use std::task::Poll;
-    use std::time::Duration;
 
     use super::*;
+
+    /// Returns the time by which a task is late, if its wake-up takes so long.
+    fn lateness(timer: &mut PreciseTimer, now: Instant, due: Instant, wake_up: Duration) -> Duration {
+        timer.set_at(now, due, Waker::noop());
+        let woken = timer.alarm.as_ref().unwrap().rings_at + wake_up;
+        timer.observe(woken);
+        if woken < due {
+            // It yields more than once.
+            timer.set_at(woken, due, Waker::noop());
+            timer.set_at(woken, due, Waker::noop());
+            assert!(timer.alarm.is_none());
+        }
+        woken.saturating_duration_since(due)
+    }
+
+    #[test]
+    fn slow_wake_ups_do_not_lengthen_the_delay() {
+        let mut timer = PreciseTimer::default();
+        let mut now = Instant::now();
+        for (wake_up_us, late_us, lead_us) in [(155, 5, 150..=160), (1_000, 700, 300..=300), (25, 5, 20..=30)]
+        {
+            let mut delay = || {
+                now += Duration::from_millis(2);
+                let due = now + Duration::from_millis(1);
+                lateness(&mut timer, now, due, Duration::from_micros(wake_up_us))
+            };
+            let all: Vec<Duration> = (0..50).map(|_| delay()).collect();
+
+            assert_eq!(all[40..].iter().max().unwrap().as_micros(), late_us);
+            assert!(lead_us.contains(&timer.lead.as_micros()), "{:?}", timer.lead);
+        }
+    }
 
     #[tokio::test]
     async fn wakes_task_exactly_when_due() {

@@ -198,6 +198,7 @@ impl AsyncUdpSocket for EmulatedUdpSocket {
     ) -> Poll<io::Result<usize>> {
         let now = Instant::now();
         let mut state = self.state.lock();
+        state.timer.observe(now);
         self.flush_due(&mut state, now);
         self.enqueue_received(&mut state, cx)?;
         let mut received = 0;
