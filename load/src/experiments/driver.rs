@@ -233,9 +233,15 @@ impl<'d> Driver<'d> {
         totals.add_block(outcome, 0);
         if let Some(api) = self.meter.api() {
             // Without traces, the report leaves out the calls between handlers.
-            totals.calls = edges::read(api, scenario, &totals.periods, &mut totals.statements)
-                .await
-                .ok();
+            totals.calls = edges::read(
+                api,
+                scenario,
+                &totals.periods,
+                edges::READ_MAX,
+                &mut totals.statements,
+            )
+            .await
+            .ok();
             queries.add_to(api, &mut totals.queries).await;
         }
         totals

@@ -4,6 +4,7 @@ use cleave_common::statistics::Test;
 use cleave_load_generator::progress::Event;
 use cleave_load_generator::recorder::nanos;
 use cleave_load_model::scenario::Scenario;
+use futures_util::future::join_all;
 
 use super::Run;
 use super::blocks::Blocks;
@@ -122,24 +123,29 @@ impl<B: Blocks> Run<'_, B> {
         for (totals, queries) in self.totals[load].iter_mut().zip(&mut self.queries) {
             totals.queries = std::mem::take(queries);
         }
-        for (totals, api) in self.totals[load].iter_mut().zip(self.blocks.apis()) {
-            match edges::read(
-                &api,
-                &self.driver.options.scenario,
-                &totals.periods,
-                &mut totals.statements,
-            )
-            .await
-            {
-                Ok(calls) => totals.calls = Some(calls),
-                Err(error) => {
-                    self.driver
-                        .notes
-                        .push(format!("the calls between handlers could not be read: {error:#}"));
-                    return;
-                }
-            }
+
+        let count = self.requests_to_read(load);
+        let scenario = &self.driver.options.scenario;
+        let sides = self.totals[load].iter_mut().zip(self.blocks.apis());
+        let reading = sides.map(|(totals, api)| async move {
+            let calls = edges::read(&api, scenario, &totals.periods, count, &mut totals.statements);
+            totals.calls = Some(calls.await?);
+            anyhow::Ok(())
+        });
+        if let Some(error) = join_all(reading).await.into_iter().find_map(Result::err) {
+            let note = format!("the calls between handlers could not be read: {error:#}");
+            self.driver.notes.push(note);
         }
+    }
+
+    /// Returns the number of requests of each side whose traces are read. A focus needs only those of its operations.
+    fn requests_to_read(&self, load: usize) -> usize {
+        let Some(focus) = &self.focus else {
+            return edges::READ_MAX;
+        };
+        let is_asked = |operation: &usize| focus.operations.contains(&self.operations[*operation]);
+        let asked: Vec<usize> = (0..self.operations.len()).filter(is_asked).collect();
+        edges::requests_for(&asked, &self.totals[load][0].periods)
     }
 
     pub(super) fn report(&self) -> Report {
