@@ -12,6 +12,7 @@ mod knee_search;
 mod planning;
 mod precision;
 mod report;
+mod round_meter;
 mod stage;
 
 use std::time::{Duration, Instant};

@@ -99,19 +99,28 @@ impl Trial {
         all
     }
 
-    /// Times the operations with more and more users, until the target answers `wanted_per_s` requests or gets no
-    /// faster. One user alone would not tell a handler that computes from one that waits. Returns `None` if all
-    /// operations fail.
+    /// Times the operations with one user, and then with more. Returns `None` if all operations fail.
     pub(super) async fn speed(&mut self, wanted_per_s: f64, users_max: usize) -> Option<Speed> {
+        let mut speed = self.time_alone().await?;
+        self.add_users(&mut speed, wanted_per_s, users_max).await;
+        Some(speed)
+    }
+
+    /// Returns the speed for one user, or `None` if all operations fail.
+    pub(super) async fn time_alone(&mut self) -> Option<Speed> {
         let operations = self.time_operations(1).await;
         let request_seconds = seconds_per_request(&self.work.scenario, &operations)?;
-        let mut speed = Speed {
+        Some(Speed {
             operations,
             request_seconds,
             per_s: request_seconds.recip(),
             is_saturated: false,
-        };
+        })
+    }
 
+    /// Times the operations with more and more users, until the target answers `wanted_per_s` requests or gets no
+    /// faster. One user alone would not tell a handler that computes from one that waits.
+    pub(super) async fn add_users(&mut self, speed: &mut Speed, wanted_per_s: f64, users_max: usize) {
         let began = Instant::now();
         let mut users = 1;
         while speed.per_s < wanted_per_s
@@ -126,7 +135,6 @@ impl Trial {
             speed.is_saturated = per_s < GAIN_MIN * speed.per_s;
             speed.per_s = speed.per_s.max(per_s);
         }
-        Some(speed)
     }
 
     /// Keeps a few users busy for a while. A handler with a slow start gets further instances only after a lasting

@@ -51,9 +51,9 @@ pub struct PlacementTotals {
     pub other_processes: Vec<MachineTime>,
     /// Requests of the run and of other clients, in the blocks in which they are known.
     pub traffic: Traffic,
-    /// Largest memory at the end of a block.
+    /// Largest memory at the end of a block, or the memory after the last turn.
     pub memory_bytes: Option<u64>,
-    /// Largest number of processes at the end of a block.
+    /// Largest number of processes at these times.
     pub processes: Option<usize>,
     /// Largest number of other machines on which nodes ran.
     pub other_machines: usize,
@@ -209,13 +209,18 @@ impl PlacementTotals {
         self.other_machines = self.other_machines.max(after.other_machines());
         self.start_p50_us = self.start_p50_us.max(after.cold_starts.map(|(_, us)| us));
         self.other_processes.extend(after.other_processes_since(before));
-        if let Some(memory) = after.memory {
-            self.memory_bytes = self.memory_bytes.max(Some(memory.bytes));
-            self.processes = self.processes.max(Some(memory.processes));
-        }
+        self.add_memory(after);
         if let Some(traffic) = after.traffic {
             self.traffic.own += traffic.own;
             self.traffic.other += traffic.other;
+        }
+    }
+
+    /// Adds the memory of a reading, if it has any.
+    pub fn add_memory(&mut self, reading: &ServerStats) {
+        if let Some(memory) = reading.memory {
+            self.memory_bytes = self.memory_bytes.max(Some(memory.bytes));
+            self.processes = self.processes.max(Some(memory.processes));
         }
     }
 

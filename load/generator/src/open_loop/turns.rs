@@ -90,13 +90,13 @@ fn span_ns(group: &[Arrival]) -> f64 {
 }
 
 /// Runs the plans of all sides to their end, or until `stop`. They differ only in their target, label and journal, and
-/// have no warm-up. Each side has a meter, which is read while nothing is sent.
-pub async fn run<M: Meter>(
+/// have no warm-up. The meter has a reading for each side, and is read while nothing is sent.
+pub async fn run<R>(
     plans: &[OpenLoopPlan],
-    meters: &mut [M],
+    meter: &mut impl Meter<Reading = Vec<R>>,
     stop: &Stop,
     sink: &Sink,
-) -> anyhow::Result<Vec<OpenLoopOutcome<M::Reading>>> {
+) -> anyhow::Result<Vec<OpenLoopOutcome<R>>> {
     let first = plans.first().context("take turns without a side")?;
     let threads = first.threads * plans.len();
     first
@@ -104,11 +104,7 @@ pub async fn run<M: Meter>(
         .set_up_threads(first.users, threads, stop, sink)
         .await?;
 
-    let mut before = Vec::new();
-    for meter in meters.iter_mut() {
-        before.push(meter.read().await);
-    }
-
+    let before = meter.read().await;
     let windows: Vec<Window> = plans.iter().map(|_| Window::default()).collect();
     let (start, recorders) = send(plans, &windows, stop).await?;
     let ended = Instant::now();
@@ -122,21 +118,22 @@ pub async fn run<M: Meter>(
         ));
     }
 
-    let mut outcomes = Vec::new();
-    for ((recorder, before), meter) in recorders.into_iter().zip(before).zip(meters) {
-        outcomes.push(OpenLoopOutcome {
+    let readings = before.into_iter().zip(meter.read_at_end().await);
+    let outcomes = recorders
+        .into_iter()
+        .zip(readings)
+        .map(|(recorder, (before, after))| OpenLoopOutcome {
             recorder,
             before,
             during: Vec::new(),
-            after: meter.read_at_end().await,
+            after,
             period: start.min(ended)..ended,
             seconds: recorded.as_secs_f64(),
             elapsed_seconds: elapsed.as_secs_f64(),
             due: due(first, recorded),
             interrupted,
         });
-    }
-    Ok(outcomes)
+    Ok(outcomes.collect())
 }
 
 /// Gives each side threads of its own, with one start. Returns that, and the requests of each side.

@@ -10,6 +10,7 @@ use cleave_load_generator::open_loop::{self, OpenLoopPlan, turns};
 use cleave_load_generator::progress::Sink;
 use cleave_load_model::schedule::Arrivals;
 
+use super::round_meter::RoundMeter;
 use super::{Compare, block_plan};
 use crate::experiments::driver::{Driver, Outcome};
 use crate::experiments::trial::{Speed, Trial};
@@ -33,13 +34,11 @@ pub(super) trait Blocks {
     /// Returns a client for the figures of each side.
     fn apis(&self) -> Vec<Api>;
 
-    /// Times the operations on a side. If none succeeds, returns the last failure, or `None` after a stop.
-    async fn try_side(
-        &mut self,
-        driver: &Driver<'_>,
-        side: usize,
-        wanted_per_s: f64,
-    ) -> Result<Speed, Option<Failure>>;
+    /// Times the operations of one user on a side. If none succeeds, returns the last failure, or `None` after a stop.
+    async fn try_side(&mut self, driver: &Driver<'_>, side: usize) -> Result<Speed, Option<Failure>>;
+
+    /// Raises the speed of a side with further users, until it reaches `wanted_per_s` or gets no higher.
+    async fn add_users(&mut self, driver: &Driver<'_>, side: usize, speed: &mut Speed, wanted_per_s: f64);
 
     /// Prepares these sides for a rate that they will get at the same time.
     async fn warm_up(
@@ -86,6 +85,8 @@ pub(super) struct NodeBlocks<'c> {
     request_seconds: Vec<f64>,
     /// True for each side whose cold starts did not cease, as with a handler that traps in some of its calls.
     stays_cold: Vec<bool>,
+    /// Only the first stage takes turns, so these rounds follow each other.
+    round_meter: RoundMeter<StatsReader>,
 }
 
 impl<'c> NodeBlocks<'c> {
@@ -96,10 +97,12 @@ impl<'c> NodeBlocks<'c> {
         driver: &mut Driver<'_>,
     ) -> anyhow::Result<Self> {
         let count = compare.sides.len();
+        let sides = Sides::new(lease, &driver.api, &compare.sides).await?;
         let mut blocks = Self {
             compare,
             lease,
-            sides: Sides::new(lease, &driver.api, &compare.sides).await?,
+            round_meter: RoundMeter::new((0..count).map(|side| StatsReader::new(sides.api(side)))),
+            sides,
             request_seconds: vec![0.0; count],
             stays_cold: vec![false; count],
         };
@@ -141,9 +144,9 @@ impl<'c> NodeBlocks<'c> {
             .iter()
             .map(|side| self.plan_of(driver, *side, plan))
             .collect();
-        let mut meters: Vec<StatsReader> = sides.iter().map(|_| StatsReader::client_only()).collect();
+        let mut meter = RoundMeter::new(sides.iter().map(|_| StatsReader::client_only()));
         let silent: Sink = Arc::new(|_| {});
-        turns::run(&plans, &mut meters, driver.stop, &silent).await?;
+        turns::run(&plans, &mut meter, driver.stop, &silent).await?;
         Ok(())
     }
 
@@ -169,19 +172,19 @@ impl Blocks for NodeBlocks<'_> {
             .collect()
     }
 
-    async fn try_side(
-        &mut self,
-        driver: &Driver<'_>,
-        side: usize,
-        wanted_per_s: f64,
-    ) -> Result<Speed, Option<Failure>> {
+    async fn try_side(&mut self, driver: &Driver<'_>, side: usize) -> Result<Speed, Option<Failure>> {
         let mut trial = Trial::new(&driver.of_side(&self.sides, side).work, driver.options.seed);
-        let trying = trial.speed(wanted_per_s, driver.options.users.min(TRIAL_USERS_MAX));
-        let tried = driver.stop.or_stopped(trying).await.ok_or(None)?;
+        let tried = driver.stop.or_stopped(trial.time_alone()).await.ok_or(None)?;
 
         let speed = tried.ok_or(trial.failure)?;
         self.request_seconds[side] = speed.request_seconds;
         Ok(speed)
+    }
+
+    async fn add_users(&mut self, driver: &Driver<'_>, side: usize, speed: &mut Speed, wanted_per_s: f64) {
+        let mut trial = Trial::new(&driver.of_side(&self.sides, side).work, !driver.options.seed);
+        let adding = trial.add_users(speed, wanted_per_s, driver.options.users.min(TRIAL_USERS_MAX));
+        driver.stop.or_stopped(adding).await;
     }
 
     async fn warm_up(
@@ -234,8 +237,7 @@ impl Blocks for NodeBlocks<'_> {
             ..self.plan_of(driver, side, plan)
         };
         let plans: Vec<OpenLoopPlan> = (0..self.compare.sides.len()).map(with_journal).collect();
-        let mut meters: Vec<StatsReader> = self.apis().into_iter().map(StatsReader::new).collect();
-        let outcomes = turns::run(&plans, &mut meters, driver.stop, driver.sink).await?;
+        let outcomes = turns::run(&plans, &mut self.round_meter, driver.stop, driver.sink).await?;
 
         let attempts = plans.iter().flat_map(|plan| &plan.journal).map(|journal| {
             let mut attempts = Vec::new();

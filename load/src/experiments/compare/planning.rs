@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use cleave_load_generator::progress::Event;
 use cleave_load_generator::workload::Workload;
+use cleave_load_model::schedule::Arrivals;
 use cleave_report::format;
 
 use super::Run;
@@ -22,6 +23,9 @@ const RATE_MAX: f64 = 50.0;
 const TURNS_RATE_MAX: f64 = 1_000.0;
 /// Largest sum of the shares of their throughputs that sides use at the same time. So requests seldom wait for each other.
 const UTILIZATION_MAX: f64 = 0.25;
+/// Largest share of an evenly spaced turn that an operation takes. The rest is for slower runs of it, and for the work
+/// after its response.
+const TURN_SHARE_MAX: f64 = 0.5;
 /// Shortest round of turns, in times of an average operation. It waits for its last response, and must not look like a
 /// backlog for that.
 const ROUND_OPERATIONS_MIN: f64 = 2.0;
@@ -77,7 +81,7 @@ impl<B: Blocks> Run<'_, B> {
     /// Returns the loads of the first stage, and its time. Sides take turns if they hardly disturb each other.
     fn first_stage(&self, given: &[Load], speeds: &[Speed], end: Instant) -> (Vec<Load>, RoundBudget) {
         let seconds_per_request: f64 = speeds.iter().map(|speed| speed.per_s.recip()).sum();
-        let light_per_s = UTILIZATION_MAX / seconds_per_request;
+        let light_per_s = (UTILIZATION_MAX / seconds_per_request).max(self.rate_without_overlap(speeds));
         let loads = match given.first() {
             None => levels::for_rates(&[usual_rate(light_per_s.min(RATE_MAX))]),
             Some(lowest) if lowest.rate_per_s <= light_per_s.min(TURNS_RATE_MAX) => vec![*lowest],
@@ -90,6 +94,20 @@ impl<B: Blocks> Run<'_, B> {
             takes_turns: true,
         };
         (loads, budget)
+    }
+
+    /// Returns the rate up to which each operation ends well within its turn. With random arrivals, there is none.
+    fn rate_without_overlap(&self, speeds: &[Speed]) -> f64 {
+        let times = speeds.iter().flat_map(|speed| &speed.operations);
+        // An operation without a time may have had a timeout.
+        let longest = times.map(|time| time.unwrap_or(Duration::MAX)).max();
+        match longest.filter(|_| self.driver.options.arrivals == Arrivals::Constant) {
+            Some(longest) => {
+                let turns_per_s = TURN_SHARE_MAX / longest.as_secs_f64();
+                turns_per_s / self.compare.sides.len() as f64 * self.driver.work.scenario.mean_steps()
+            }
+            None => 0.0,
+        }
     }
 
     /// Returns the timing with rounds that outlast the operations of the slowest side.
@@ -116,10 +134,7 @@ impl<B: Blocks> Run<'_, B> {
 
     /// Returns the speeds of the sides that answer. `given_per_s` is the lowest rate that the user has chosen.
     async fn try_sides(&mut self, given_per_s: Option<f64>) -> anyhow::Result<Vec<Speed>> {
-        // A faster side than this would change nothing.
-        let rate_per_s = Some(given_per_s.unwrap_or(RATE_MAX)).filter(|rate| *rate <= TURNS_RATE_MAX);
-        let wanted_per_s = rate_per_s.unwrap_or_default() * self.compare.sides.len() as f64 / UTILIZATION_MAX;
-
+        let mut answering = Vec::new();
         let mut speeds = Vec::new();
         for (index, side) in self.compare.sides.iter().enumerate() {
             if self.driver.stop.is_stopped() {
@@ -127,13 +142,28 @@ impl<B: Blocks> Run<'_, B> {
             }
             self.driver.phase(format!("trying {}", side.name));
 
-            match self.blocks.try_side(&self.driver, index, wanted_per_s).await {
-                Ok(speed) => speeds.push(speed),
+            match self.blocks.try_side(&self.driver, index).await {
+                Ok(speed) => {
+                    answering.push(index);
+                    speeds.push(speed);
+                }
                 Err(Some(failure)) if given_per_s.is_none() => bail!(
                     "no operation succeeded in `{}`: {failure}; `cleave load --once` shows the requests and responses",
                     side.name
                 ),
                 Err(_) => {}
+            }
+        }
+
+        // The throughput with several users matters only if turns at this rate can overlap.
+        let rate_per_s = given_per_s.unwrap_or(RATE_MAX);
+        if rate_per_s <= TURNS_RATE_MAX && rate_per_s > self.rate_without_overlap(&speeds) {
+            // A faster side than this would change nothing.
+            let wanted_per_s = rate_per_s * self.compare.sides.len() as f64 / UTILIZATION_MAX;
+            for (side, speed) in answering.into_iter().zip(&mut speeds) {
+                self.blocks
+                    .add_users(&self.driver, side, speed, wanted_per_s)
+                    .await;
             }
         }
         Ok(speeds)

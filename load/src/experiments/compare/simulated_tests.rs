@@ -1,6 +1,7 @@
 //! Plans and verdicts of comparisons whose blocks are simulated, so that they take no time and have a known truth.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use cleave_common::splitmix64::{mix, to_unit_f64};
 use cleave_load_generator::capacity::CapacityOutcome;
@@ -39,6 +40,10 @@ struct World {
     noise: f64,
     /// Number of the first block that a new version makes ten times slower.
     deployment: Option<u64>,
+    /// True if the trials find that a side serves one request at a time.
+    is_serial: bool,
+    /// Counts the sides that are tried with several users.
+    loaded_sides: Arc<AtomicUsize>,
     /// Gets the progress.
     events: Arc<Mutex<Vec<Event>>>,
 }
@@ -121,7 +126,7 @@ impl Blocks for SimulatedBlocks {
         Vec::new()
     }
 
-    async fn try_side(&mut self, driver: &Driver<'_>, side: usize, _: f64) -> Result<Speed, Option<Failure>> {
+    async fn try_side(&mut self, driver: &Driver<'_>, side: usize) -> Result<Speed, Option<Failure>> {
         let request_seconds = self.request_seconds(side);
         let steps = driver
             .work
@@ -134,9 +139,15 @@ impl Blocks for SimulatedBlocks {
                 .map(|steps| Some(Duration::from_secs_f64(steps * request_seconds)))
                 .collect(),
             request_seconds,
-            per_s: CONCURRENCY / request_seconds,
-            is_saturated: true,
+            per_s: request_seconds.recip(),
+            is_saturated: false,
         })
+    }
+
+    async fn add_users(&mut self, _: &Driver<'_>, _: usize, speed: &mut Speed, _: f64) {
+        self.world.loaded_sides.fetch_add(1, Ordering::Relaxed);
+        speed.per_s *= if self.world.is_serial { 1.0 } else { CONCURRENCY };
+        speed.is_saturated = true;
     }
 
     async fn warm_up(&mut self, _: &mut Driver<'_>, _: &[usize], _: f64) -> anyhow::Result<()> {
@@ -325,6 +336,34 @@ async fn rates_follow_from_the_slowest_side() {
     let (report, _) = simulate(world(&[10.0, 50.0], 0.0), |compare| compare.rates_per_s.clear()).await;
     let rates = Vec::from_iter(report.levels.iter().map(|level| level.rate_per_s));
     assert_eq!(rates, [30.0, 40.0, 80.0, 120.0], "of a capacity of 160");
+}
+
+#[tokio::test]
+async fn even_turns_are_twice_as_long_as_the_longest_operation() {
+    for (arrivals, request_ms, rate_per_s, loaded_sides) in [
+        (Arrivals::Constant, [3.0, 4.0], 50.0, 0),
+        (Arrivals::Poisson, [3.0, 4.0], 30.0, 2),
+        (Arrivals::Constant, [10.0, 12.0], 20.0, 2),
+        (Arrivals::Poisson, [10.0, 12.0], 10.0, 2),
+    ] {
+        let world = World {
+            is_serial: true,
+            ..world(&request_ms, 0.0)
+        };
+        let (report, _) = simulate(world.clone(), |compare| {
+            compare.options.arrivals = arrivals;
+            compare.rates_per_s.clear();
+            compare.focus = Some(Focus {
+                operations: vec!["page".to_owned()],
+                weights: vec![1],
+                ..Focus::default()
+            });
+        })
+        .await;
+
+        let found = (report.rate_per_s, world.loaded_sides.load(Ordering::Relaxed));
+        assert_eq!(found, (rate_per_s, loaded_sides), "{arrivals:?} {request_ms:?}");
+    }
 }
 
 #[tokio::test]

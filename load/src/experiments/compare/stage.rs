@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use cleave_load_generator::journal::Attempt;
+use cleave_load_generator::meter::Meter;
 use cleave_load_generator::open_loop::OpenLoopPlan;
 use cleave_report::format::significant;
 
@@ -10,6 +11,7 @@ use super::blocks::Blocks;
 use super::{Run, block_plan};
 use crate::experiments::driver::Outcome;
 use crate::node::query_counter::QueryCounter;
+use crate::node::server_stats::StatsReader;
 use crate::reports::plan::Stage;
 use crate::reports::report::levels;
 use crate::statistics::rounds;
@@ -45,7 +47,17 @@ impl<B: Blocks> Run<'_, B> {
         for ((api, counter), queries) in apis.iter().zip(&mut counters).zip(&mut self.queries) {
             counter.add_to(api, queries).await;
         }
+        if self.stages[index].layout.takes_turns {
+            self.read_memory(self.stages[index].loads.start).await;
+        }
         Ok(())
+    }
+
+    /// Reads the memory of the sides after their last turn. Between the rounds, that would take too long.
+    async fn read_memory(&mut self, load: usize) {
+        for (totals, api) in self.totals[load].iter_mut().zip(self.blocks.apis()) {
+            totals.add_memory(&StatsReader::new(api).read_at_end().await);
+        }
     }
 
     async fn warm_up_for(&mut self, stage: &Stage) -> anyhow::Result<()> {

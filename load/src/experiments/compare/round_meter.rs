@@ -1,0 +1,73 @@
+//! `RoundMeter`: reads the usage of all sides between two rounds of turns.
+//!
+//! Nothing is measured meanwhile, so it reads as little as it can: all sides at once, and without their memory. The reading
+//! after a round is also the one before the next. So the work that follows the last response of a round counts too.
+
+use cleave_load_generator::meter::Meter;
+use futures_util::future::join_all;
+
+/// The meter of consecutive rounds. Nothing else may be sent between them.
+pub(super) struct RoundMeter<M: Meter> {
+    sides: Vec<M>,
+    /// The readings after the last round.
+    last: Option<Vec<M::Reading>>,
+}
+
+impl<M: Meter> RoundMeter<M> {
+    pub(super) fn new(sides: impl IntoIterator<Item = M>) -> Self {
+        Self {
+            sides: sides.into_iter().collect(),
+            last: None,
+        }
+    }
+
+    async fn read_sides(&mut self) -> Vec<M::Reading> {
+        join_all(self.sides.iter_mut().map(Meter::read)).await
+    }
+}
+
+impl<M: Meter> Meter for RoundMeter<M> {
+    type Reading = Vec<M::Reading>;
+
+    async fn read(&mut self) -> Self::Reading {
+        match self.last.take() {
+            Some(last) => last,
+            None => self.read_sides().await,
+        }
+    }
+
+    async fn read_at_end(&mut self) -> Self::Reading {
+        let readings = self.read_sides().await;
+        self.last.insert(readings).clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Counts its readings.
+    struct Counter(u32);
+
+    impl Meter for Counter {
+        type Reading = u32;
+
+        async fn read(&mut self) -> u32 {
+            self.0 += 1;
+            self.0
+        }
+
+        async fn read_at_end(&mut self) -> u32 {
+            panic!("this would also read the memory")
+        }
+    }
+
+    #[tokio::test]
+    async fn round_begins_with_the_readings_that_ended_the_last_one() {
+        let mut meter = RoundMeter::new([Counter(0), Counter(10)]);
+        for round in 1..=3 {
+            assert_eq!(meter.read().await, [round, round + 10]);
+            assert_eq!(meter.read_at_end().await, [round + 1, round + 11]);
+        }
+    }
+}
