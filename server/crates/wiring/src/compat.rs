@@ -1,7 +1,7 @@
 //! Compatibility check: decides which newer versions can replace the deployed ones. Pure.
 //!
 //! A newer version is compatible if no handler loses a function that it could call before:
-//! - Each imported function still has a provider with an equal type.
+//! - Each imported function still has a provider with an equal type, and with its parameters in the same order.
 //! - The new imports of the version have providers.
 //! - `/` still has a handler that serves HTTP.
 //!
@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_call::rejection::Rejection;
+use cleave_call::wit_type::FunctionType;
 use cleave_protocol::{FunctionPath, HandlerName};
 use cleave_runtime::artifact::{Artifact, ImportedInterface};
 
@@ -233,7 +234,9 @@ fn mismatched_functions(callee: &Artifact, import: &ImportedInterface) -> Vec<Mi
         let path: &FunctionPath = &function.path;
         match callee.find_function(path) {
             None => Some((path.to_string(), "gone".to_owned())),
-            Some(exported) if exported.hash != function.hash => {
+            Some(exported)
+                if exported.hash != function.hash || has_moved_parameter(&function.ty, &exported.ty) =>
+            {
                 let types = (exported.ty.signature(), function.ty.signature());
                 Some((path.to_string(), format!("{} instead of {}", types.0, types.1)))
             }
@@ -241,6 +244,12 @@ fn mismatched_functions(callee: &Artifact, import: &ImportedInterface) -> Vec<Mi
         }
     });
     differing.collect()
+}
+
+/// Arguments are passed by position. A parameter may get a new name, but one that has moved would get another's value.
+fn has_moved_parameter(imported: &FunctionType, exported: &FunctionType) -> bool {
+    let mut pairs = imported.params.iter().zip(&exported.params);
+    pairs.any(|((name, _), (now, _))| name != now && exported.params.iter().any(|(other, _)| other == name))
 }
 
 fn describe_mismatch(callee: &HandlerName, differing: &[MissingFunction]) -> String {

@@ -25,7 +25,8 @@ fn component(imports: &[(&str, &str)], exports: &[(&str, &str)]) -> Vec<u8> {
         );
     }
     for (index, (interface, signature)) in exports.iter().enumerate() {
-        let core = if *signature == U64_SIGNATURE { "i64" } else { "i32" };
+        let core = if *signature == U64_SIGNATURE { "i64 " } else { "i32 " };
+        let core = core.repeat(signature.matches("(param").count());
         let _ = write!(
             text,
             r#"(core module $m{index} (func (export "f") (param {core}) (result i32) i32.const 7))
@@ -387,6 +388,34 @@ fn rejects_version_that_breaks_shadowed_imports() {
     let refused = rejected_versions(&serving, [("basket", needs_wide_type(&[], &[CART, EMAIL]))]);
     assert_eq!(refused.len(), 1);
     assert!(refused[0].1.contains("`checkout` uses it"), "{refused:?}");
+}
+
+#[test]
+fn parameters_may_be_renamed_but_not_exchanged() {
+    let signature =
+        |[first, second]: [&str; 2]| format!(r#"(param "{first}" u32) (param "{second}" u32) (result u32)"#);
+    let caller = |names| artifact(&component(&[(CART, &signature(names))], &[]));
+    let callee = |names| artifact(&component(&[], &[(CART, &signature(names))]));
+    let serving = known([
+        ("checkout", caller(["from", "to"])),
+        ("cart", callee(["from", "to"])),
+    ]);
+
+    assert_eq!(
+        rejected_versions(&serving, [("cart", callee(["payer", "to"]))]),
+        []
+    );
+
+    let exchanged = [
+        ("checkout", caller(["to", "from"])),
+        ("cart", callee(["to", "from"])),
+    ];
+    for alone in exchanged.clone() {
+        let refused = rejected_versions(&serving, [alone]);
+        assert_eq!(refused.len(), 1);
+        assert!(refused[0].1.contains("func(to: u32, from: u32)"), "{refused:?}");
+    }
+    assert_eq!(rejected_versions(&serving, exchanged), []);
 }
 
 #[test]
