@@ -23,7 +23,7 @@ use super::consumer::{Attempt, AttemptContext, HandlerAvailability, keep_lease};
 use super::{ConsumerConfig, LeasedMessage, Queues, propagation};
 
 /// Has the id of the side that has sent the message.
-pub(super) const SIDE_HEADER: &str = "cleave-side";
+pub(super) const SENDER_SIDE_HEADER: &str = "cleave-sender-side";
 /// Number and total size of the messages that a side holds in memory, from which on it cannot send further ones.
 const HELD_MAX: usize = 50_000;
 const HELD_BYTES_MAX: usize = 256 << 20;
@@ -143,7 +143,7 @@ impl Queues {
         }
 
         let headers = &mut message.headers;
-        headers.push((SIDE_HEADER.to_owned(), side.id.clone()));
+        headers.push((SENDER_SIDE_HEADER.to_owned(), side.id.clone()));
         if propagation::size(headers) > HEADERS_BYTES_MAX {
             headers.retain(|(name, _)| name != propagation::BAGGAGE_HEADER);
         }
@@ -184,7 +184,7 @@ pub(super) fn hand_over(context: &AttemptContext, message: LeasedMessage) -> Opt
 }
 
 fn side_id(lease: &Lease) -> Option<&str> {
-    let header = lease.headers.iter().find(|(name, _)| name == SIDE_HEADER);
+    let header = lease.headers.iter().find(|(name, _)| name == SENDER_SIDE_HEADER);
     header.map(|(_, id)| id.as_str())
 }
 

@@ -18,7 +18,7 @@ use cleave_queue_engines::{Lease, MessageId, Settlement, TOPIC_HEADER};
 use parking_lot::Mutex;
 
 use super::ConsumerConfig;
-use crate::queue::side::SIDE_HEADER;
+use crate::queue::side::SENDER_SIDE_HEADER;
 use crate::queue::{Queues, Receiver, propagation};
 
 /// Maximum number of messages of a queue whose conflicts are counted. Then counting starts again.
@@ -178,7 +178,7 @@ impl AttemptContext {
         let headers = lease
             .headers
             .iter()
-            .filter(|(name, _)| name != SIDE_HEADER)
+            .filter(|(name, _)| name != SENDER_SIDE_HEADER)
             .map(|(name, value)| (name.as_str(), value.as_str()));
         let message = wasi_messaging::Message {
             topic: published_topic(lease).unwrap_or(self.queue.as_str()),
