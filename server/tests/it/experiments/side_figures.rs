@@ -197,3 +197,26 @@ fn side_processes_its_own_messages_and_leaves_the_rest_to_the_operator() {
     let queue = home.wait_queue(QUEUE, |queue| queue.done == 3);
     assert_eq!((queue.failed_attempts, queue.dead), (0, 0));
 }
+
+#[test]
+fn message_that_a_fault_of_a_side_hits_keeps_its_tries() {
+    let home = Home::shop().start();
+    let lease = TestLease::begin(&home);
+    let fault = json!({"handler": "email", "fault": {"error_share": 1.0, "expires_in_ms": 3_600_000}});
+    let side = lease.set_overlay(&json!({"fault": fault}));
+    lease.order(&home.ingress.of_side(&side));
+    lease.wait_until("a failed attempt in the side", || {
+        calls(&lease.figures(&side).edges, "queue", "email").1 > 0
+    });
+
+    lease.end();
+    home.wait_queue(QUEUE, |queue| queue.done == 1);
+    let done = home
+        .api
+        .send(Req::get(&format!("/api/v1/queues/{QUEUE}/messages?state=done")));
+    assert_eq!(
+        done.expect::<serde_json::Value>()["items"][0]["attempts"],
+        1,
+        "{done:?}"
+    );
+}

@@ -5,10 +5,11 @@
 //!
 //! - The statistics of the queues count no message of a running side.
 //! - When a side ends, its messages become those of the operator. So they do after a restart of the node.
-//! - A side leaves the last try of a failing message to the operator, so that an injected fault does not make it dead.
+//! - Once a side has had a fault, its failed attempts use no try. So no fault of an experiment makes a message dead.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cleave_protocol::QueueName;
@@ -29,8 +30,8 @@ const HELD_MAX: usize = 50_000;
 const HELD_BYTES_MAX: usize = 256 << 20;
 /// Time for which a turn is not used after its handler was unavailable.
 const UNAVAILABLE_PAUSE: Duration = Duration::from_millis(100);
-/// Interval at which a message that waits for its last try is leased, to find out if its side has ended.
-const LAST_TRY_PAUSE: Duration = Duration::from_secs(2);
+/// Delay after a failed attempt that uses no try. The backoff of the message could outlast the experiment by hours.
+pub(super) const FAULT_PAUSE: Duration = Duration::from_secs(1);
 
 /// The sides that process their messages, by id.
 pub(super) type SideConsumers = Mutex<HashMap<String, SideConsumer>>;
@@ -41,6 +42,8 @@ pub(super) struct Side {
     /// Random, because messages outlast the node, and engines can serve other nodes too.
     id: String,
     held: Mutex<HeldMessages>,
+    /// It stays true, because the effects of a fault outlast it: a process starts again, or a breaker is still open.
+    has_had_fault: AtomicBool,
 }
 
 /// The messages that a side has leased.
@@ -83,6 +86,7 @@ impl Queues {
         let side = Side {
             id: format!("{:016x}", rand::random::<u64>()),
             held: Mutex::default(),
+            has_had_fault: AtomicBool::new(false),
         };
         self.with_side(Arc::new(side))
     }
@@ -116,6 +120,19 @@ impl Queues {
         for queue in ended.iter().flat_map(|consumer| consumer.queues.values()) {
             queue.context.tasks.cancel();
         }
+    }
+
+    /// Makes the failed attempts of this side use no try from now on. Call it before a fault or a kill.
+    pub fn note_side_fault(&self) {
+        if let Some(side) = &self.side {
+            side.has_had_fault.store(true, Ordering::SeqCst);
+        }
+    }
+
+    /// Returns true if this is a side in which any failure may be the effect of a fault.
+    pub(super) fn is_side_with_fault(&self) -> bool {
+        let side = self.side.as_ref();
+        side.is_some_and(|side| side.has_had_fault.load(Ordering::SeqCst))
     }
 
     /// Returns the messages that this side holds.
@@ -217,12 +234,8 @@ impl std::fmt::Debug for SideConsumer {
 
 impl SideQueue {
     async fn process(self: Arc<Self>, message: LeasedMessage, held: HeldMessage) {
-        // A message with an order key cannot wait, because later ones of the operator may wait for it.
-        if message.attempt > 1 && message.attempt >= message.tries && message.order_key.is_none() {
-            return self.release(&message, LAST_TRY_PAUSE).await;
-        }
         let Some(turn) = self.wait_for_turn(&message).await else {
-            return self.release(&message, Duration::ZERO).await;
+            return self.release(&message).await;
         };
 
         held.begin();
@@ -247,9 +260,10 @@ impl SideQueue {
     }
 
     /// Returns a message to its queue without using a try.
-    async fn release(&self, message: &LeasedMessage, pause: Duration) {
+    async fn release(&self, message: &LeasedMessage) {
         let AttemptContext { queues, queue, .. } = &*self.context;
-        let released = queues.settle(queue, message, None, Settlement::Released(pause), Duration::ZERO);
+        let settlement = Settlement::Released(Duration::ZERO);
+        let released = queues.settle(queue, message, None, settlement, Duration::ZERO);
         if let Err(error) = released.await {
             tracing::warn!(queue.name = %queue, message.id = message.id, %error, "releasing a message failed");
         }

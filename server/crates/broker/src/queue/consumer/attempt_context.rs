@@ -18,7 +18,7 @@ use cleave_queue_engines::{Lease, MessageId, Settlement, TOPIC_HEADER};
 use parking_lot::Mutex;
 
 use super::ConsumerConfig;
-use crate::queue::side::SENDER_SIDE_HEADER;
+use crate::queue::side::{FAULT_PAUSE, SENDER_SIDE_HEADER};
 use crate::queue::{Queues, Receiver, propagation};
 
 /// Maximum number of messages of a queue whose conflicts are counted. Then counting starts again.
@@ -190,6 +190,10 @@ impl AttemptContext {
 
     /// Returns the settlement of a failed attempt.
     pub(super) fn to_settlement(&self, lease: &Lease, error: LastError) -> Settlement {
+        if self.queues.is_side_with_fault() {
+            return Settlement::Released(FAULT_PAUSE);
+        }
+
         let Overrides { tries, backoff, .. } = self.overrides;
         let is_last = lease.attempt >= self.tries(lease);
         let is_same = tries.is_none() || is_last == (lease.attempt >= lease.tries);

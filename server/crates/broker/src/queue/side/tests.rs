@@ -9,11 +9,13 @@ use cleave_common::polling::eventually;
 use cleave_protocol::api::queues::{MessageState, Queue};
 use cleave_protocol::builtin::queue::on_message;
 use cleave_protocol::{ErrorCode, NodeName};
+use cleave_queue_engines::conformance::servers;
 use cleave_queue_engines::{ReplayFrom, Subscription, TopicOptions};
 use tokio::sync::mpsc;
 
 use super::*;
 use crate::queue::consumer::LEASE;
+use crate::queue::engine_address::EngineAddress;
 use crate::queue::fake_handler::{ConsumerHarness, FakeBehavior, FakeHandler};
 use crate::queue::test_harness::{WATCHDOG, call_message, handler, name, plain_message, queue};
 use crate::queue::{ConsumerSettings, QueueSettings};
@@ -158,7 +160,7 @@ async fn messages_of_an_ended_side_go_to_the_operator_with_all_their_tries() {
 }
 
 #[tokio::test]
-async fn failing_side_leaves_the_last_try_to_the_operator() {
+async fn message_that_fails_without_a_fault_uses_its_tries_in_the_side() {
     let operator = operator().await;
     let side = TestSide::start(&operator, FakeBehavior::Fail(ErrorCode::Trapped));
     let message = NewMessage {
@@ -167,18 +169,47 @@ async fn failing_side_leaves_the_last_try_to_the_operator() {
     };
     side.send(false, message).await;
 
-    // The pause of the last try is far longer than the backoff of this message.
-    let is_set_aside = async || {
-        let ready = operator.messages(&queue(), MessageState::Ready).await;
-        let is_late = |message: &cleave_protocol::api::queues::Message| {
-            message.due_unix_ms >= operator.clock.unix_ms() + LAST_TRY_PAUSE.as_millis() as i64 / 2
-        };
-        ready.iter().any(|stored| is_late(&stored.message))
-    };
-    eventually(is_set_aside).await;
-    assert_eq!(side.calls.len(), 2);
+    operator.wait_for_count(&queue(), MessageState::Dead, 1).await;
+    assert_eq!(side.calls.len(), 3);
     assert_eq!(listed(&operator).await.failed_attempts, 0);
+}
+
+/// Lets a fault of a side hit the only try of two messages, of which one has an order key.
+async fn check_that_a_fault_uses_no_try(mut operator: ConsumerHarness) {
+    let side = TestSide::start(&operator, FakeBehavior::Fail(ErrorCode::Trapped));
+    side.queues.note_side_fault();
+    for order_key in [None, Some("customer".into())] {
+        let message = NewMessage {
+            tries: 1,
+            order_key,
+            ..call_message()
+        };
+        side.send(false, message).await;
+    }
+    eventually(async || side.calls.len() >= 2).await;
 
     side.queues.end_side();
-    operator.wait_for_count(&queue(), MessageState::Done, 1).await;
+    for _ in 0..2 {
+        operator.next_call().await;
+    }
+    assert!(operator.ids(&queue(), MessageState::Dead).await.is_empty());
+}
+
+#[tokio::test]
+async fn fault_of_a_side_uses_no_try() {
+    check_that_a_fault_uses_no_try(operator().await).await;
+}
+
+#[tokio::test]
+#[ignore = "needs redis"]
+async fn fault_of_a_side_uses_no_try_in_redis() {
+    let server = servers::redis(&[]);
+    let in_redis = ConsumerSettings {
+        engine: Some(EngineAddress::parse(&server.url()).unwrap()),
+        ..ConsumerSettings::default()
+    };
+    let mut settings = QueueSettings::default();
+    settings.consumers.insert(queue(), in_redis);
+
+    check_that_a_fault_uses_no_try(ConsumerHarness::new(&[FakeBehavior::Ok], settings, LEASE).await).await;
 }

@@ -118,6 +118,10 @@ impl Side {
         for replica in faults.iter_mut().filter_map(|fault| fault.replica.as_mut()) {
             *replica = replica.in_side(self.id);
         }
+
+        if !faults.is_empty() {
+            self.queues.note_side_fault();
+        }
         self.nodes.replace_faults(faults).await;
     }
 
@@ -157,6 +161,7 @@ impl Side {
             return Ok(None);
         }
 
+        self.queues.note_side_fault();
         let down = self.nodes.keep_down(&node).ok_or_else(not_running)?;
         *killed = Some(KilledProcess { node, _down: down });
         Ok(Some(handler))
