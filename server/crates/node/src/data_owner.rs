@@ -9,12 +9,13 @@ use std::path::{Path, PathBuf};
 use cleave_runtime::code_cleanup::is_own_name;
 
 use crate::backup::OBJECTS;
+use crate::backup::data_folders::FOLDER_COPIES;
 use crate::databases::MIGRATED_FOLDER;
 use crate::stores::folder_id;
 
 /// Users may fill `handlers`, `files` and `databases` before the first start, so those are not listed. Cleave's own
 /// databases are recognized by their content.
-const REWRITTEN: [&str; 8] = [
+const REWRITTEN: [&str; 9] = [
     "audit.log",
     OBJECTS,
     "code",
@@ -22,6 +23,7 @@ const REWRITTEN: [&str; 8] = [
     "last-good",
     "lock",
     MIGRATED_FOLDER,
+    FOLDER_COPIES,
     "sockets",
 ];
 

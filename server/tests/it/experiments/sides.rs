@@ -202,8 +202,10 @@ data_folder = '1MiB'",
     }
     assert_eq!(create_and_list(&home.ingress, "d"), "a d");
 
+    let copies = home.data().join("side-files");
+    assert!(copies.join("side-1/files/files/b").is_dir());
     lease.end();
-    assert!(!home.data().join("code/sides").exists());
+    assert!(!copies.exists());
 }
 
 #[test]

@@ -83,6 +83,7 @@ fn node_deletes_its_own_leftovers_and_no_other_file_in_any_of_its_folders() {
         plant(data.join(format!("code/{}.wasm", "0".repeat(64)))),
         plant(data.join("code/temporary/0123456789abcdef/a")),
         plant(data.join("last-good/.cleave-0123456789ab.tmp")),
+        plant(data.join("side-files/side-1/files/kiosk/a")),
         data.join("last-good/kiosk.wasm"),
     ];
     home.restart();

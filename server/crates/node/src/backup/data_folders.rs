@@ -17,6 +17,8 @@ use walkdir::{Metadata, WalkDir};
 use super::{DATA_FOLDERS, Progress, TemporaryFolder, create_private_folder, names_in};
 use crate::stores::folder_id;
 
+/// Folder in the data directory with each side's copies of the data folders. No backup has it.
+pub(crate) const FOLDER_COPIES: &str = "side-files";
 /// Age in seconds from which a further change gives a file another time. Some file systems count whole seconds.
 const SETTLED_S: i64 = 2;
 

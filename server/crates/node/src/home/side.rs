@@ -30,14 +30,12 @@ use parking_lot::Mutex;
 
 use self::settings::{KilledProcess, SideRules};
 use super::Home;
-use crate::backup::data_folders::FolderCopies;
+use crate::backup::data_folders::{FOLDER_COPIES, FolderCopies};
 use crate::cluster::{ClusterConfig, ControlMessages};
 use crate::nodes::NodeRegistry;
 use crate::queued_edges::error_formatter;
 use crate::services::SideServices;
 
-/// Folder in the data directory with each side's copies of the data folders.
-pub(super) const FOLDER_COPIES: &str = "code/sides";
 /// Time in which the nodes of a side can finish their calls and send their last spans.
 const DRAIN_MAX: Duration = Duration::from_secs(1);
 /// Longest wait for the end of the processes. A frozen one is killed after 3 s.

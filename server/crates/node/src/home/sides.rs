@@ -13,7 +13,8 @@ use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 
 use super::Home;
-use super::side::{FOLDER_COPIES, Side};
+use super::side::Side;
+use crate::backup::data_folders::FOLDER_COPIES;
 
 pub(super) struct HomeSides {
     home: Arc<Home>,
