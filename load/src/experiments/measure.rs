@@ -25,6 +25,7 @@ use crate::experiments::{faults, peak, preflight, scale};
 use crate::node::api::Api;
 use crate::node::lease::Lease;
 use crate::node::side::Side;
+use crate::node::sides::TrialSide;
 use crate::reports::experiment::{Experiment, Kind, RequestChoice};
 use crate::reports::focus::Focus;
 use crate::reports::plan::{Measurement, RunPlan};
@@ -90,7 +91,7 @@ pub async fn run(
             return Ok(Outcome::Verified(Box::new(report)));
         }
         Kind::Traffic => {
-            let (options, load) = SingleLoad::choose(&experiment.load, options, stop, sink).await?;
+            let (options, load) = SingleLoad::choose(&experiment.load, options, None, stop, sink).await?;
             run::run(&options, load.rate_per_s, load.warmup, load.duration, stop, sink).await?
         }
         Kind::Steady | Kind::Knee(_) | Kind::Peak { .. } => {
@@ -245,7 +246,8 @@ async fn send_load(experiment: &Experiment, setting: &Setting, lease: &Lease) ->
     }
 
     let Lease { stop, sink, .. } = lease;
-    let (options, load) = SingleLoad::choose(&experiment.load, &setting.options, stop, sink).await?;
+    let side = trial_side(experiment, setting, lease).await?;
+    let (options, load) = SingleLoad::choose(&experiment.load, &setting.options, side, stop, sink).await?;
     if let Some(plan) = experiment.fault_plan(&options.scenario, &setting.sides, load.rate_per_s) {
         return faults::run(&options, &plan, lease).await;
     }
@@ -253,6 +255,23 @@ async fn send_load(experiment: &Experiment, setting: &Setting, lease: &Lease) ->
         Some(plan) => peak::run(&options, &plan, lease).await,
         None => run::run(&options, load.rate_per_s, load.warmup, load.duration, stop, sink).await,
     }
+}
+
+/// Returns the side for the trial of the rate. There is none if the experiment measures the node's own handlers.
+async fn trial_side<'l>(
+    experiment: &Experiment,
+    setting: &Setting,
+    lease: &'l Lease,
+) -> anyhow::Result<Option<TrialSide<'l>>> {
+    let base = match setting.sides.first() {
+        Some(base) => base.name.clone(),
+        None if experiment.sides.compares_policies => {
+            let [base, _] = peak::sides_of_policies(&Api::new(&setting.options.server)).await?;
+            base.name
+        }
+        None => return Ok(None),
+    };
+    Ok(Some(TrialSide { lease, base }))
 }
 
 async fn compare_costs(experiment: &Experiment, setting: &Setting, lease: &Lease) -> anyhow::Result<Report> {

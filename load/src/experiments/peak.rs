@@ -41,7 +41,7 @@ pub async fn run(options: &Options, plan: &PeakPlan, lease: &Lease) -> anyhow::R
     let scenarios = plan.scenarios(&options.scenario)?;
     let (mut driver, current) = Driver::of_any_target(options, &lease.stop, &lease.sink).await?;
     driver.set_up().await?;
-    let running = start_sides(plan, lease, &driver.api, &current).await?;
+    let running = start_sides(plan, lease, &driver.api).await?;
 
     let blocks = plan.blocks(&current);
     let seconds = Duration::from_nanos(plan.warmup_ns.saturating_add(plan.duration_ns())).as_secs()
@@ -106,17 +106,11 @@ pub async fn run(options: &Options, plan: &PeakPlan, lease: &Lease) -> anyhow::R
     Ok(report)
 }
 
-/// Starts the sides of the plan. Returns `None` if the target is measured as it is. `current` names its placement.
-async fn start_sides<'l>(
-    plan: &PeakPlan,
-    lease: &'l Lease,
-    api: &Api,
-    current: &str,
-) -> anyhow::Result<Option<Sides<'l>>> {
+/// Starts the sides of the plan. Returns `None` if the target is measured as it is.
+async fn start_sides<'l>(plan: &PeakPlan, lease: &'l Lease, api: &Api) -> anyhow::Result<Option<Sides<'l>>> {
     let mut sides = match plan.sides.as_slice() {
         [] if plan.compares_policies => {
-            let placement = api.placement().await.context("read the placement")?.desired;
-            let both = Side::new(current, placement).without_and_with_policies();
+            let both = sides_of_policies(api).await?;
             Sides::new(lease, api, &both).await?.with_network_everywhere()
         }
         [] => return Ok(None),
@@ -124,6 +118,12 @@ async fn start_sides<'l>(
     };
     ensure!(sides.start().await?, STOPPED);
     Ok(Some(sides))
+}
+
+/// Returns the node's placement without policies, and with them.
+pub(super) async fn sides_of_policies(api: &Api) -> anyhow::Result<[Side; 2]> {
+    let status = api.placement().await.context("read the placement")?;
+    Ok(Side::new(status.actual.mode.as_str(), status.desired).without_and_with_policies())
 }
 
 /// Measures one side, and waits until the queues are empty.

@@ -1,5 +1,6 @@
 //! What a run finds out before it begins: whether the machine is busy, and whether the target stands the default rate.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use cleave_load_generator::client::{Failure, Target};
@@ -13,6 +14,7 @@ use crate::experiments::run::{Options, prepare};
 use crate::experiments::trial::{Speed, Trial, usual_rate};
 use crate::node::api::Api;
 use crate::node::server_stats::StatsReader;
+use crate::node::sides::TrialSide;
 use crate::reports::report::warnings::OTHERS_MAX;
 
 /// Requests per second of a run whose target stands them.
@@ -50,8 +52,14 @@ pub async fn warn_of_busy_machine(options: &Options, sink: &Sink) {
     }
 }
 
-/// Returns [`RATE`], or at most half of the target's throughput if that rate would overload it.
-pub async fn suitable_rate(options: &Options, stop: &Stop, sink: &Sink) -> anyhow::Result<f64> {
+/// Returns [`RATE`], or at most half of the target's throughput if that rate would overload it. With a `side`, the
+/// trial loads that one.
+pub async fn suitable_rate(
+    options: &Options,
+    side: Option<TrialSide<'_>>,
+    stop: &Stop,
+    sink: &Sink,
+) -> anyhow::Result<f64> {
     // A check must not become easier when the target becomes slower. And a trial would use up values of a sequence,
     // so that a repetition would send others.
     let is_sequence =
@@ -61,8 +69,14 @@ pub async fn suitable_rate(options: &Options, stop: &Stop, sink: &Sink) -> anyho
     }
 
     sink(&Event::Phase("choosing a rate".to_owned()));
-    let work = prepare(options).await?.work;
+    let mut work = prepare(options).await?.work;
     work.set_up(options.users, stop, sink).await?;
+    if let Some(side) = side {
+        let Some(token) = side.start().await? else {
+            return Ok(RATE);
+        };
+        Arc::make_mut(&mut work).target.side = Some(token);
+    }
 
     let trying = throughput_below_default(Trial::new(&work, options.seed), options.users);
     let Some(per_s) = stop.or_stopped(trying).await.flatten() else {
@@ -96,8 +110,6 @@ async fn throughput_below_default(mut trial: Trial, users: usize) -> Option<f64>
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use cleave_load_generator::stop;
     use cleave_load_generator::test_server::{Behaviour, TestServer};
     use cleave_load_model::scenario::Scenario;
@@ -127,7 +139,7 @@ mod tests {
         };
         let (_handle, stop) = stop::channel();
         let sink: Sink = Arc::new(|_| {});
-        suitable_rate(&options, &stop, &sink).await.unwrap()
+        suitable_rate(&options, None, &stop, &sink).await.unwrap()
     }
 
     #[tokio::test]

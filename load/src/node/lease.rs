@@ -160,9 +160,7 @@ impl Lease {
 
         let sides = self.shared.api.fetch(&endpoints::SIDES.at(self.id())).await?;
         let base = sides.items.into_iter().next().context("find the base side")?;
-        let mut token = HeaderValue::try_from(base.token).context("read the token of a side")?;
-        token.set_sensitive(true);
-        Ok(Some(token))
+        header_value(base.token).map(Some)
     }
 
     /// Waits until every handler of a side serves. Returns `None` if the stop came first.
@@ -204,6 +202,13 @@ impl Lease {
             let _ = self.shared.api.fetch(&endpoints::END_EXPERIMENT.at(id)).await;
         }
     }
+}
+
+/// Returns the token of a side as the value of its header.
+pub(super) fn header_value(token: String) -> anyhow::Result<HeaderValue> {
+    let mut value = HeaderValue::try_from(token).context("read the token of a side")?;
+    value.set_sensitive(true);
+    Ok(value)
 }
 
 async fn begin(api: &Api, target: &str, new: &NewExperiment) -> anyhow::Result<Experiment> {

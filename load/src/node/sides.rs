@@ -7,7 +7,7 @@ use http::HeaderValue;
 use parking_lot::Mutex;
 
 use crate::node::api::Api;
-use crate::node::lease::Lease;
+use crate::node::lease::{Lease, header_value};
 use crate::node::side::{Side, requested_placement};
 
 /// Stands for the token of a side that has not started. The node refuses it, so no request reaches the operator's handlers.
@@ -98,9 +98,7 @@ impl<'l> Sides<'l> {
             return Ok(false);
         };
 
-        let mut token = HeaderValue::try_from(accepted.token).context("read the token of a side")?;
-        token.set_sensitive(true);
-        self.tokens.lock()[side] = token;
+        self.tokens.lock()[side] = header_value(accepted.token)?;
         Ok(true)
     }
 
@@ -128,6 +126,32 @@ impl<'l> Sides<'l> {
             .iter()
             .filter(|other| *other != side && other.placement.mode != Mode::Together);
         own != Placement::default() && split.all(|other| settings(other) != own)
+    }
+}
+
+/// A side with the operator's placement, for the trial that chooses a rate.
+///
+/// It has the name of the base, which therefore replaces it. So the base gets its data folders after the setup of all
+/// users, whose number depends on the rate, and has nothing that the trial has left behind.
+pub struct TrialSide<'l> {
+    pub lease: &'l Lease,
+    pub base: String,
+}
+
+impl TrialSide<'_> {
+    /// Returns the token when the side serves, or `None` if the stop came first.
+    pub(crate) async fn start(&self) -> anyhow::Result<Option<HeaderValue>> {
+        let overlay = Overlay {
+            side: self.base.clone(),
+            ..Overlay::default()
+        };
+        let accepted = self.lease.set_overlay(&overlay).await;
+        if accepted.context("start a side for the trial")?.is_none() {
+            return Ok(None);
+        }
+
+        let ready = self.lease.wait_for_side(&self.base).await?;
+        ready.map(|side| header_value(side.token)).transpose()
     }
 }
 

@@ -14,6 +14,7 @@ use super::Setting;
 use crate::experiments::run::Options;
 use crate::experiments::{faults, preflight};
 use crate::node::side::Side;
+use crate::node::sides::TrialSide;
 use crate::reports::experiment::{Experiment, FaultChoice, Kind, LoadChoice};
 use crate::reports::faults::FaultKind;
 use crate::reports::plan::{FaultPlan, PeakPlan, ScalePlan};
@@ -43,12 +44,13 @@ impl SingleLoad {
     pub(super) async fn choose(
         choice: &LoadChoice,
         options: &Options,
+        trial_side: Option<TrialSide<'_>>,
         stop: &Stop,
         sink: &Sink,
     ) -> anyhow::Result<(Options, Self)> {
         let rate_per_s = match choice.rates_per_s.first() {
             Some(rate) => *rate,
-            None => preflight::suitable_rate(options, stop, sink).await?,
+            None => preflight::suitable_rate(options, trial_side, stop, sink).await?,
         };
         let mut options = options.clone();
         if options.adds_users {

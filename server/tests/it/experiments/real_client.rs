@@ -92,3 +92,26 @@ fn comparison_calls_no_handler_of_the_operator_and_is_incomplete_until_its_fault
         read_report(&home, &screen)["operation_calls"]
     );
 }
+
+#[test]
+fn trial_of_the_rate_calls_no_handler_of_the_operator() {
+    let home = Home::shop().start();
+    std::fs::write(home.folder().join("requests.toml"), SCENARIO).unwrap();
+    let requests = || home.api.fetch(&endpoints::STATUS).requests;
+    let before = requests();
+
+    let arguments = "--scenario requests.toml --peak 2 --compare-policies --duration 1h";
+    let mut load = start_load(&home, arguments);
+    wait_for_progress(&home, "at the peak");
+    let experiment = home.api.fetch(&endpoints::STATUS).experiment.unwrap();
+    let sides = home.api.fetch(&endpoints::SIDES.at(&experiment.id)).items;
+    assert_eq!(
+        Vec::from_iter(sides.iter().map(|side| (side.id.0, side.name.as_str()))),
+        [(2, "together without policies"), (3, "together with policies")],
+        "the base replaces the side of the trial"
+    );
+    assert_eq!(requests(), before);
+
+    send_signal(load.id(), libc::SIGINT);
+    load.wait_exit();
+}
