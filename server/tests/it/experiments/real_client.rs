@@ -100,9 +100,9 @@ fn trial_of_the_rate_calls_no_handler_of_the_operator() {
     let requests = || home.api.fetch(&endpoints::STATUS).requests;
     let before = requests();
 
-    let arguments = "--scenario requests.toml --peak 2 --compare-policies --duration 1h";
+    let arguments = "--scenario requests.toml --peak 2 --compare-policies --duration 5m";
     let mut load = start_load(&home, arguments);
-    wait_for_progress(&home, "at the peak");
+    wait_for_progress(&home, "together without policies");
     let experiment = home.api.fetch(&endpoints::STATUS).experiment.unwrap();
     let sides = home.api.fetch(&endpoints::SIDES.at(&experiment.id)).items;
     assert_eq!(

@@ -215,7 +215,7 @@ fn message_that_a_fault_of_a_side_hits_keeps_its_tries() {
         .api
         .send(Req::get(&format!("/api/v1/queues/{QUEUE}/messages?state=done")));
     assert_eq!(
-        done.expect::<serde_json::Value>()["items"][0]["attempts"],
+        done.expect::<serde_json::Value>()["items"][0]["attempt"],
         1,
         "{done:?}"
     );
