@@ -139,7 +139,7 @@ fn repetition_and_baseline_keep_the_options_of_their_run() {
 #[test]
 fn repetition_reaches_the_node_of_the_variable_and_names_its_address() {
     let bench = Bench::start();
-    let copy = Home::shop().start();
+    let copy = Home::shop().beside(&bench.home).start();
     let mut report = bench.measure(&["--rate=10", "--duration=500ms", "--warmup=0s"], 0);
     let repeat = |run: &str| {
         let mut command = seeded_command(env!("CARGO_BIN_EXE_cleave"));

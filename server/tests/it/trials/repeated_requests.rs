@@ -91,6 +91,7 @@ fn assert_sends_nothing(home: &Home, reason: &str, expected_count: &str) {
 fn start_page_without_a_trace_is_sent_only_if_its_handlers_cannot_write() {
     let home = start();
     run(&home, "load --once").ok();
+    drop(home);
 
     let home = start();
     deploy_counter(&home);
