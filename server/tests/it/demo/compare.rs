@@ -316,6 +316,14 @@ fn ctrl_c_leaves_no_process_and_no_file() {
             "{output}"
         );
         assert_eq!(status.code(), Some(130), "{output}");
+        // A node that still reads its files ends at once. The process of its parser then notices that by itself.
+        if !is_measuring {
+            assert!(!is_alive(processes[0]));
+            wait_for("the end of the parser", || {
+                let running = processes.iter().find(|pid| is_alive(**pid));
+                running.map_or(Ok(()), |pid| Err(format!("{pid} runs")))
+            });
+        }
         assert!(!processes.into_iter().any(is_alive));
         assert_nothing_is_left(&workspace);
     }
