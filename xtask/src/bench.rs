@@ -21,7 +21,7 @@ const NAMES: [&str; 18] = [
     CALIBRATION,
     CALLS,
     "cluster",
-    "compare",
+    COMPARE,
     HTTP,
     "isolation",
     "ladder",
@@ -41,6 +41,7 @@ const NAMES: [&str; 18] = [
 /// The benchmarks that have options or requirements of their own.
 const CALIBRATION: &str = "calibration";
 const CALLS: &str = "calls";
+const COMPARE: &str = "compare";
 const HTTP: &str = "http";
 const QUEUE: &str = "queue";
 const RESILIENCE: &str = "resilience";
@@ -74,7 +75,9 @@ Names:
   http       HTTP through a handler, compared with `wasmtime serve` 48, if it is installed: bodies
              of 100 MiB, and the CPU time of small requests; a thousand connections compared with
              16; memory that the bodies need (about two minutes; needs `cargo xtask build` first)
-  compare    time until `cleave compare` has its answer, and the precision of that answer
+  compare    Time until `cleave compare` has its answer, and the precision of that answer (about
+             five minutes). Then how many of 40 intervals contain a planted cost, also beside a busy
+             loop (--only planted; about ten minutes; needs `cargo xtask build` first)
   isolation  p99 of a handler next to hostile handlers, compared with its p99 alone; time until
              endless loops are stopped (about a minute)
   ladder     Round trip and CPU time of a call over each transport: in process, through the wire
@@ -128,7 +131,7 @@ pub struct Options {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     minutes: Option<u32>,
 
-    /// With `calls`, `predict`, `queue`, `resilience` and `ui`: only rows whose names begin with this
+    /// With `calls`, `compare`, `predict`, `queue`, `resilience` and `ui`: only rows whose names begin with this
     #[arg(long, value_name = "PREFIX")]
     only: Option<String>,
 
@@ -143,7 +146,7 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     server::check_c_compiler()?;
     if matches!(
         name,
-        CALIBRATION | "moves" | "predict" | "public" | RESILIENCE | "shop" | "ui"
+        CALIBRATION | COMPARE | "moves" | "predict" | "public" | RESILIENCE | "shop" | "ui"
     ) && !project.components_dir().join("frontend.wasm").exists()
     {
         bail!("the shop's handlers are not built: run `cargo xtask build` first");
@@ -177,8 +180,10 @@ fn check_options(options: &Options) -> Result<()> {
     if has_calibration && name != CALIBRATION {
         bail!("--repetitions and --minutes belong to `{CALIBRATION}`, not to `{name}`");
     }
-    if options.only.is_some() && !matches!(name, CALLS | "predict" | QUEUE | RESILIENCE | "ui") {
-        bail!("--only belongs to `{CALLS}`, `predict`, `{QUEUE}`, `{RESILIENCE}` and `ui`, not to `{name}`");
+    if options.only.is_some() && !matches!(name, CALLS | COMPARE | "predict" | QUEUE | RESILIENCE | "ui") {
+        bail!(
+            "--only belongs to `{CALLS}`, `{COMPARE}`, `predict`, `{QUEUE}`, `{RESILIENCE}` and `ui`, not to `{name}`"
+        );
     }
     if options.binary.is_some() && !matches!(name, HTTP | "public" | "shop" | "ui") {
         bail!("--binary belongs to `{HTTP}`, `public`, `shop` and `ui`, not to `{name}`");
@@ -198,7 +203,7 @@ fn arguments(options: &Options) -> Vec<String> {
             let minutes = options.minutes.unwrap_or(MINUTES);
             vec![repetitions.to_string(), minutes.to_string()]
         }
-        CALLS | "predict" | RESILIENCE | "ui" => vec![only()],
+        CALLS | COMPARE | "predict" | RESILIENCE | "ui" => vec![only()],
         QUEUE => vec![only(), waiting_messages(options).to_string()],
         _ => Vec::new(),
     }

@@ -1,10 +1,14 @@
-//! The time until `cleave compare` has its answer, and the precision of that answer.
+//! The time until `cleave compare` has its answer, the precision of that answer, and how often it is right.
+
+mod gate;
+mod planted;
 
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
 use serde_json::Value;
+use tokio::runtime::Runtime;
 
 use crate::process::{Process, copy_components, program};
 use crate::table::{Row, quantile};
@@ -19,17 +23,31 @@ struct Answer {
     error_percent: f64,
 }
 
-/// Runs the benchmark.
-pub fn rows() -> Vec<Row> {
+/// Runs the parts of the benchmark that have rows whose names begin with `only`.
+pub fn rows(executor: &Runtime, only: &str) -> Vec<Row> {
+    let is_wanted = |part: &str| part.starts_with(only) || only.starts_with(part);
     let directory = tempfile::tempdir().expect("a temporary directory");
-    copy_components(directory.path());
-    let files = measure(&directory.path().join("data/handlers"), TWO_MODULES);
-
     let shop = Process::shop(directory.path());
-    let split = measure(
-        directory.path(),
-        &format!("--split checkout --server {}", shop.url("Cleave")),
-    );
+
+    let mut rows = Vec::new();
+    if is_wanted("compare") {
+        rows.extend(times(directory.path(), &shop));
+    }
+    if is_wanted("planted") {
+        rows.extend(planted::rows(executor, directory.path(), &shop));
+    }
+    rows.retain(|row| row.name.starts_with(only));
+    rows
+}
+
+fn times(directory: &Path, shop: &Process) -> Vec<Row> {
+    let of_files = tempfile::tempdir().expect("a temporary directory");
+    copy_components(of_files.path());
+    let files = measure(&of_files.path().join("data/handlers"), TWO_MODULES);
+
+    let arguments = format!("--split checkout --server {}", shop.url("Cleave"));
+    let split = measure(directory, &arguments);
+    let benefits = measure(directory, &format!("{arguments} --faults"));
     vec![
         Row::at_most(
             "compare_files_s",
@@ -49,20 +67,20 @@ pub fn rows() -> Vec<Row> {
             (10.0, 5.0),
             "of the time that this split adds",
         ),
+        Row::at_most(
+            "compare_faults_s",
+            benefits.seconds,
+            (45.0, 45.0),
+            "the same with its benefits",
+        ),
     ]
 }
 
 fn measure(directory: &Path, arguments: &str) -> Answer {
-    let run = |_| {
+    let compare = |_| {
         let began = Instant::now();
-        let mut command = Command::new(program("cleave"));
-        command.args(["compare", "--json"]).args(arguments.split(' '));
-        let output = command
-            .current_dir(directory)
-            .env("XDG_STATE_HOME", directory)
-            .output();
-        let report: Value =
-            serde_json::from_slice(&output.expect("the command starts").stdout).expect("a report");
+        let output = run(directory, &format!("compare {arguments}"));
+        let report: Value = serde_json::from_slice(&output).expect("a report");
 
         let interval = &report["summary"]["answers"][0]["added_ns"];
         let (low, high): (f64, f64) = serde_json::from_value(interval.clone()).expect("the machine is idle");
@@ -71,9 +89,20 @@ fn measure(directory: &Path, arguments: &str) -> Answer {
             100.0 * (high - low) / (high + low).abs(),
         )
     };
-    let (seconds, errors): (Vec<f64>, Vec<f64>) = (0..RUNS).map(run).unzip();
+    let (seconds, errors): (Vec<f64>, Vec<f64>) = (0..RUNS).map(compare).unzip();
     Answer {
         seconds: quantile(&seconds, 0.5),
         error_percent: quantile(&errors, 0.5),
     }
+}
+
+/// Runs a command of `cleave`, and returns its JSON.
+fn run(directory: &Path, arguments: &str) -> Vec<u8> {
+    let output = Command::new(program("cleave"))
+        .args(arguments.split(' '))
+        .arg("--json")
+        .current_dir(directory)
+        .env("XDG_STATE_HOME", directory)
+        .output();
+    output.expect("the command starts").stdout
 }

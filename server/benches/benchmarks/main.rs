@@ -61,7 +61,7 @@ fn main() -> ExitCode {
         }
         "calls" => calls::rows(&executor, words.get(1).map_or("", String::as_str)),
         "cluster" => cluster::rows(&executor),
-        "compare" => compare::rows(),
+        "compare" => compare::rows(&executor, words.get(1).map_or("", String::as_str)),
         "http" => http::rows(),
         "isolation" => isolation::rows(),
         "ladder" => transports::rows(&executor),

@@ -1,0 +1,116 @@
+//! `Gate`: a proxy before the ingress that holds the requests of a side for the number of µs in its name.
+//!
+//! It reads the clock in a loop, because a sleep takes longer than requested. So the cost is exact, and no part of Cleave
+//! takes part in it. All sides pay for the way through the proxy alike.
+
+use std::collections::HashMap;
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use cleave_client::Client;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::experiments::SIDE_HEADER;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+
+use crate::process::Process;
+
+/// Start of the name of a side with a cost.
+pub const PLUS: &str = "plus-";
+
+pub struct Gate {
+    ingress: String,
+    api: Client,
+    executor: Handle,
+    /// By the token of the side.
+    costs: Mutex<HashMap<String, Duration>>,
+}
+
+impl Gate {
+    /// Starts a gate that runs until the program ends, and returns its URL.
+    pub fn start(node: &Process, executor: &Handle) -> String {
+        let gate = Arc::new(Self {
+            ingress: node.url("ingress").trim_start_matches("http://").to_owned(),
+            api: node.url("Cleave").into(),
+            executor: executor.clone(),
+            costs: Mutex::default(),
+        });
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let url = format!("http://{}", listener.local_addr().expect("its address"));
+
+        thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let gate = Arc::clone(&gate);
+                thread::spawn(move || gate.pass(&client));
+            }
+        });
+        url
+    }
+
+    /// Connects a client with the ingress, until one of them closes.
+    fn pass(&self, client: &TcpStream) -> io::Result<()> {
+        let server = TcpStream::connect(&self.ingress)?;
+        client.set_nodelay(true)?;
+        server.set_nodelay(true)?;
+
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                let _ = forward(&server, client, |_| Duration::ZERO);
+                client.shutdown(Shutdown::Both)
+            });
+            let _ = forward(client, &server, |request| self.cost_of(request));
+            server.shutdown(Shutdown::Both)
+        })
+    }
+
+    fn cost_of(&self, request: &[u8]) -> Duration {
+        let text = String::from_utf8_lossy(request);
+        let mut headers = text.lines().filter_map(|line| line.split_once(": "));
+        let Some((_, token)) = headers.find(|(name, _)| *name == SIDE_HEADER) else {
+            return Duration::ZERO;
+        };
+
+        let mut costs = self.costs.lock();
+        if !costs.contains_key(token) {
+            *costs = self.executor.block_on(read_costs(&self.api));
+        }
+        costs.get(token).copied().unwrap_or_default()
+    }
+}
+
+/// Copies a stream. Without a body, a request is one read.
+fn forward(mut from: &TcpStream, mut to: &TcpStream, cost: impl Fn(&[u8]) -> Duration) -> io::Result<()> {
+    let mut buffer = vec![0; 64 << 10];
+    loop {
+        let count = from.read(&mut buffer)?;
+        if count == 0 {
+            return Ok(());
+        }
+
+        let cost = cost(&buffer[..count]);
+        let due = Instant::now() + cost;
+        while Instant::now() < due {
+            std::hint::spin_loop();
+        }
+        to.write_all(&buffer[..count])?;
+    }
+}
+
+/// Returns the costs of the sides that run, by their tokens.
+async fn read_costs(api: &Client) -> HashMap<String, Duration> {
+    let status = api.fetch(&endpoints::STATUS).await.expect("the node answers");
+    let experiment = status.experiment.expect("only a comparison has sides");
+    let sides = api.fetch(&endpoints::SIDES.at(&experiment.id)).await;
+
+    let costs = sides.expect("it has sides").items.into_iter().map(|side| {
+        let micros = side
+            .name
+            .strip_prefix(PLUS)
+            .and_then(|micros| micros.parse().ok());
+        (side.token, Duration::from_micros(micros.unwrap_or_default()))
+    });
+    costs.collect()
+}
