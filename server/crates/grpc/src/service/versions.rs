@@ -34,7 +34,7 @@ impl Service {
         let history = self.history.read();
         // Until the server has answered, the latest known schema stands for it.
         let current = self.descriptor.read().clone().ok().or_else(|| {
-            let pool = newer.written.or(history.newest_schema())?.pool().ok()?;
+            let pool = newer.written.or_else(|| history.newest_schema())?.pool().ok()?;
             self.settings.with_history(history.clone()).current(pool).ok()
         });
         let Some(current) = current else { return false };

@@ -40,7 +40,7 @@ fn call(caller: &str, function: &str) -> Call {
         caller: handler(caller),
         handler: None,
         function: FunctionPath::new(interface("shop:email/email@0.1.0"), function).into(),
-        type_hash: Some(cleave_protocol::TypeHash([3; 16])),
+        type_hash: Some(TypeHash([3; 16])),
         args: Bytes::from_static(b"dear"),
         deadline: Instant::now() + WATCHDOG,
         trace: TraceContext {
@@ -91,7 +91,7 @@ async fn caller_gets_ok_after_message_is_stored() {
         .remove(0);
     assert_eq!(
         (lease.type_hash, lease.timeout),
-        (Some(cleave_protocol::TypeHash([3; 16])), Duration::from_secs(2))
+        (Some(TypeHash([3; 16])), Duration::from_secs(2))
     );
 
     let reply = edge.dispatch(call("checkout", "note")).await.unwrap();
