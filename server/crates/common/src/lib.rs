@@ -23,6 +23,7 @@ pub mod command_error;
 pub mod connector;
 pub mod console;
 pub mod document;
+pub mod environment;
 pub mod error_chain;
 pub mod file_head;
 pub mod histogram;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use cleave_broker::queue::EngineAddress;
 use cleave_common::toml_document::Section;
-use cleave_common::toml_document::values::{boolean, integer, path, secret, text};
+use cleave_common::toml_document::values::{boolean, integer, path, text};
 use cleave_protocol::builtin::settings::{DatabaseSettings, HandlerSettings};
 use cleave_protocol::{DatabaseName, HandlerName, suggest};
 
@@ -48,7 +48,8 @@ impl Database {
 /// Reads the sections. They must be read before the handlers.
 pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
     for (name, mut section) in root.sections("database") {
-        let url = section.find("url", secret(text(store::postgres)));
+        section.mark_secret("url");
+        let url = section.find("url", text(store::postgres));
         let file_bytes = section.get("size", bytes(1 << 20..=1 << 40)).unwrap_or(1 << 30);
         let is_privileged = section.get("privileged", boolean).unwrap_or(false);
         if section.has("url") {

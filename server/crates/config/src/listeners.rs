@@ -14,6 +14,7 @@ use super::{CertificatePaths, Ui};
 /// Reads `certificate` and `key`, which are useful only together.
 pub(super) fn certificate(section: &mut Section<'_, '_>) -> Option<CertificatePaths> {
     let certificate = section.get("certificate", text(path));
+    section.mark_secret("key");
     let key = section.get("key", text(path));
     if certificate.is_none() || key.is_none() {
         let reason = "`certificate` and `key` belong together; set both";

@@ -8,7 +8,7 @@ use cleave_broker::queue::{
     ConsumerSettings, Destination, EngineAddress, QUEUES_MAX, Schedule, parse_cron, parse_time_zone,
 };
 use cleave_common::toml_document::Section;
-use cleave_common::toml_document::values::{Reader, boolean, choice, integer, secret, string, text};
+use cleave_common::toml_document::values::{Reader, boolean, choice, integer, string, text};
 use cleave_protocol::{InvalidInput, QueueName, invalid};
 use cleave_queue_engines::{
     Durability, Growth, KEY_BYTES_MAX, QueueOptions, ReplayFrom, Subscription, TIMEOUT_MAX, TRIES_MAX,
@@ -66,7 +66,8 @@ fn defaults(section: &mut Section<'_, '_>, config: &mut Config) {
         &mut default.messages_max,
         no_queue(integer(MESSAGES)),
     );
-    let address = secret(no_queue(text(EngineAddress::parse)));
+    section.mark_secret("engine");
+    let address = no_queue(text(EngineAddress::parse));
     section.set("engine", &mut settings.engine, address);
     let levels =
         [Durability::Disk, Durability::Process, Durability::Memory].map(|level| (level.as_str(), level));
@@ -96,7 +97,8 @@ fn read_queue(
     let subscription = subscription(section);
     let mut options = queue_options(section, &config.queue.options.default);
     consumer.concurrency = section.get("concurrency", integer(CONCURRENCY));
-    consumer.engine = section.get("engine", secret(text(EngineAddress::parse)));
+    section.mark_secret("engine");
+    consumer.engine = section.get("engine", text(EngineAddress::parse));
     section.set("consume", &mut consumer.consume, boolean);
     section.set("transaction", &mut consumer.transaction, boolean);
     report_other_keys(name, section);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cleave_common::toml_document::values::{secret, text};
+use cleave_common::toml_document::values::text;
 use cleave_common::toml_document::{Located, Section};
 use cleave_grpc::channel::Address;
 use cleave_grpc::history::Histories;
@@ -28,7 +28,8 @@ pub(super) struct Service {
 pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
     for (name, mut section) in root.sections("service") {
         // An address with a password is refused, and must not be repeated in the message.
-        let address = section.get("address", secret(text(str::parse::<Address>)));
+        section.mark_secret("address");
+        let address = section.get("address", text(str::parse::<Address>));
         let interface = section.get("interface", text(|name| free_interface(name, config)));
         let keys = grpc::read(&mut section);
         let (credentials, parameters) = settings::read_service(&mut section);

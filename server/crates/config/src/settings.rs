@@ -2,18 +2,20 @@
 //!
 //! A configuration has only the sources of secrets and certificates. [`Config::read_settings`] reads them when a node
 //! starts, so commands like `cleave check` need none of them.
+//!
+//! No problem quotes a value, or the name or path of its source, because people write the secret itself there.
 
 use std::collections::BTreeMap;
-use std::env::{self, VarError};
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use cleave_broker::queue::EngineAddress;
+use cleave_common::environment;
 use cleave_common::pem::ascii_only;
 use cleave_common::text::{Error as TextError, read as read_text};
-use cleave_common::toml_document::values::{path, secret, text};
+use cleave_common::toml_document::values::{path, text};
 use cleave_common::toml_document::{Located, Section};
 use cleave_grpc::metadata;
 use cleave_protocol::builtin::settings::{HandlerSettings, RootCertificates, Setting};
@@ -73,10 +75,13 @@ impl Default for Tls {
 
 /// Reads the settings and secrets of one handler.
 pub(super) fn read_handler(section: &mut Section<'_, '_>) -> Vec<SettingSource> {
+    section.mark_secret("settings");
+    section.mark_secret("secrets");
+
     let mut sources = Vec::<SettingSource>::new();
     for is_secret in [false, true] {
         let entries = if is_secret {
-            section.entries("secrets", secret(text(secret_source)))
+            section.entries("secrets", text(secret_source))
         } else {
             section.entries("settings", text(source))
         };
@@ -105,8 +110,8 @@ pub(super) fn read_handler(section: &mut Section<'_, '_>) -> Vec<SettingSource> 
 pub(super) fn read_service(section: &mut Section<'_, '_>) -> (Vec<SettingSource>, BTreeMap<String, String>) {
     let mut sources = Vec::new();
     let mut parameters = BTreeMap::new();
-    for (name, source) in section.entries("metadata", secret(text(source))) {
-        // Not at the entry, whose line would be shown with its value.
+    section.mark_secret("metadata");
+    for (name, source) in section.entries("metadata", text(source)) {
         let refuse = |reason| section.report(format!("`{}` in `metadata`: {reason}", name.value));
         match (metadata::name(&name.value), source) {
             (Err(reason), _) => refuse(reason),
@@ -126,13 +131,15 @@ pub(super) fn read_service(section: &mut Section<'_, '_>) -> (Vec<SettingSource>
     }
     if let Some(CertificatePaths { certificate, key }) = listeners::certificate(section) {
         let files = [
-            (metadata::CERTIFICATE, certificate, false),
-            (metadata::KEY, key, true),
+            ("certificate", metadata::CERTIFICATE, certificate),
+            ("key", metadata::KEY, key),
         ];
-        sources.extend(files.map(|(name, path, is_secret)| SettingSource {
-            name: section.locate(name.to_owned()),
-            source: Source::File(path),
-            is_secret,
+        sources.extend(files.into_iter().filter_map(|(key, name, path)| {
+            Some(SettingSource {
+                name: section.item(key)?.locate(name.to_owned()),
+                source: Source::File(path),
+                is_secret: name == metadata::KEY,
+            })
         }));
     }
     (sources, parameters)
@@ -260,12 +267,8 @@ impl Config {
     fn read_value(&self, setting: &SettingSource) -> Result<String, InvalidInput> {
         let value = match &setting.source {
             Source::Text(text) => text.clone(),
-            Source::Variable(name) => env::var(name).map_err(|error| match error {
-                VarError::NotPresent => {
-                    format!("the environment variable `{name}` is not set; set it and start Cleave again")
-                }
-                VarError::NotUnicode(_) => format!("the environment variable `{name}` is not text in UTF-8"),
-            })?,
+            Source::Variable(name) => environment::read(name)
+                .map_err(|reason| invalid!("cannot read its environment variable: {reason}"))?,
             Source::File(path) => read_file(&self.resolve_path(path))?,
         };
         if setting.is_secret && value.len() < SECRET_BYTES_MIN {
@@ -304,16 +307,15 @@ impl Config {
 
 /// Returns the text of a file, without the line end that editors add.
 fn read_file(path: &Path) -> Result<String, InvalidInput> {
-    let shown = path.display();
     let file = File::open(path).map_err(TextError::Read);
     let value = file
         .and_then(|file| read_text(file, VALUE_BYTES_MAX as u64 + 2))
         .map_err(|error| match error {
-            TextError::Read(error) => {
-                format!("`{shown}` cannot be read: {error}; check its path and its permissions")
-            }
-            TextError::TooLong { .. } => format!("`{shown}` is longer than {} KiB", VALUE_BYTES_MAX >> 10),
-            TextError::Encoding { .. } => format!("`{shown}` is not text in UTF-8"),
+            TextError::Read(error) => format!(
+                "its file cannot be read: {error}; check its permissions, and its path from the folder of this file"
+            ),
+            TextError::TooLong { .. } => format!("its file is longer than {} KiB", VALUE_BYTES_MAX >> 10),
+            TextError::Encoding { .. } => "its file is not text in UTF-8".to_owned(),
         })?;
     let line = value.strip_suffix('\n').unwrap_or(&value);
     Ok(line.strip_suffix('\r').unwrap_or(line).to_owned())
@@ -343,5 +345,86 @@ fn read_certificates(path: &Path) -> Result<Vec<Bytes>, InvalidInput> {
         Err(invalid!("`{shown}` has no certificate in PEM format"))
     } else {
         Ok(certificates)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each key that can have a secret, with `VALUE` in place of its value.
+    const PLACES: [&str; 22] = [
+        "handler.a.secrets.k = VALUE",
+        "handler.a.secrets.'not a name' = VALUE",
+        "handler.a = { settings.k = 'x', secrets.k = VALUE }",
+        "handler.a.secrets = VALUE",
+        "handler.a.secret = VALUE",
+        "handler.a.settings.k = VALUE",
+        "handler.a.settings.'not a name' = VALUE",
+        "handler.a.settings = VALUE",
+        "handler.a = [{ secrets.k = VALUE }]",
+        "handler.secrets = VALUE",
+        "service.a = { address = 'https://a', interface = 'a:b/c', metadata.authorization = VALUE }",
+        "service.a = { address = 'https://a', interface = 'a:b/c', certificate = 'a.crt', key = VALUE }",
+        "service.a = { address = VALUE, interface = 'a:b/c' }",
+        "store = { engine = 'postgres://db/a', secret = VALUE }",
+        "store.secret = VALUE",
+        "store.engine = VALUE",
+        "database.a.url = VALUE",
+        "database.password = VALUE",
+        "queue.engine = VALUE",
+        "queue.a.engine = VALUE",
+        "ingress.key = VALUE",
+        "ui.key = VALUE",
+    ];
+
+    /// Returns the problems of a file, or else those of the variables and files that it names.
+    fn problems(text: &str) -> Vec<String> {
+        let config = match Config::parse(text) {
+            Ok(config) => config,
+            Err(problems) => return problems.iter().map(Problem::to_string).collect(),
+        };
+
+        let databases = config.locate_databases(&mut BTreeMap::new(), Path::new("data"));
+        let errors = [config.read_settings().err(), databases.err()];
+        let of_store = config.store.and_then(|store| store.secret.resolve().err());
+        let texts = errors.into_iter().flatten().map(|error| error.to_string());
+        texts.chain(of_store.map(|error| error.reason)).collect()
+    }
+
+    #[test]
+    fn no_problem_quotes_what_stands_in_the_place_of_a_secret() {
+        let values = [
+            "'env:pelican7714'",
+            "'env:pelican-7714'",
+            "'file:pelican7714'",
+            "'pelican7714'",
+            "7714",
+            "7714.5",
+            "['KEY=pelican7714']",
+            "[{ value = 'pelican7714' }]",
+            "pelican7714",
+        ];
+
+        for place in PLACES {
+            let of_value = |value: &&str| problems(&place.replace("VALUE", value));
+            let problems: Vec<String> = values.iter().flat_map(of_value).collect();
+
+            assert!(!problems.is_empty(), "{place}");
+            for problem in problems {
+                assert!(
+                    !problem.contains("pelican") && !problem.contains("7714"),
+                    "{place}: {problem}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn mistyped_variable_is_reported_with_its_key_and_a_similar_one() {
+        let problem = problems("[handler.a]\nsecrets = { k = 'env:PAHT' }").concat();
+
+        assert!(problem.contains("line 2: `handler.a.secrets.k`: "), "{problem}");
+        assert!(problem.ends_with("did you mean `PATH`?"), "{problem}");
     }
 }

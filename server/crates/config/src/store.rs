@@ -4,8 +4,9 @@ use std::fmt;
 use std::time::Duration;
 
 use cleave_broker::queue::EngineAddress;
-use cleave_common::toml_document::values::{boolean, secret, text};
-use cleave_common::toml_document::{Located, Section};
+use cleave_common::environment;
+use cleave_common::toml_document::Section;
+use cleave_common::toml_document::values::{boolean, text};
 use cleave_protocol::{InvalidInput, invalid};
 
 use super::quantity::duration;
@@ -49,9 +50,8 @@ impl Secret {
     /// Returns the secret. Reads the variable if there is one. The error never contains the secret.
     pub fn resolve(&self) -> Result<String, InvalidInput> {
         let text = match self.variable() {
-            Some(name) => std::env::var(name).map_err(|_| {
-                invalid!("the environment variable `{name}` is not set; set it to the secret")
-            })?,
+            Some(name) => environment::read(name)
+                .map_err(|reason| invalid!("cannot read its environment variable: {reason}"))?,
             None => self.0.clone(),
         };
         if text.chars().count() >= SECRET_CHARS_MIN {
@@ -73,14 +73,10 @@ impl fmt::Debug for Secret {
 /// Reads the section.
 pub(super) fn read(root: &mut Section<'_, '_>) -> Option<Store> {
     let mut section = root.section("store")?;
-    let engine = section.get("engine", secret(text(postgres)));
-    // Problems show the text of a value.
-    let sealing = section
-        .find("secret", secret(text(Secret::parse)))
-        .map(|found| Located {
-            written: None,
-            ..found
-        });
+    section.mark_secret("engine");
+    section.mark_secret("secret");
+    let engine = section.get("engine", text(postgres));
+    let sealing = section.find("secret", text(Secret::parse));
     // Below a second, a busy server would end the home node.
     let takeover_after = section.get("takeover_after", duration(Duration::from_secs(1)..=MINUTE));
     let has_shared_blobs = section.get("shared_blobs", boolean).unwrap_or(false);

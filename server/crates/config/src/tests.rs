@@ -482,23 +482,6 @@ fn reads_settings_from_their_sources() {
 }
 
 #[test]
-fn secret_in_a_wrong_place_is_not_quoted() {
-    for line in [
-        "secrets = 'hunter2'",
-        "secrets = ['KEY=hunter2']",
-        "secrets = [{ name = 'key', value = 'hunter2' }]",
-        "settings = ['PASSWORD=hunter2']",
-        "secret = 'hunter2'",
-    ] {
-        let message = problems(&format!("[handler.greeter]\n{line}\n"));
-        assert!(
-            message.contains("line 2: `handler.greeter.se") && !message.contains("hunter2"),
-            "{message}"
-        );
-    }
-}
-
-#[test]
 fn reports_invalid_and_missing_settings_without_secrets() {
     insta::assert_snapshot!(
         problems(
@@ -506,11 +489,11 @@ fn reports_invalid_and_missing_settings_without_secrets() {
              [handler.greeter.secrets]\nkey = \"hunter2\"\nother = \"file:\"\nuser = \"env:USER\"\n"
         ),
         @r#"
-    line 2: `handler.greeter.settings."a b"` = "x": not a name of a setting; use letters, digits, `_`, `-` and `.`, at most 128
-    line 3: `handler.greeter.settings.key` = "env:": write `env:` and the name of a variable, such as `env:API_KEY`
+    line 2: `handler.greeter.settings."a b"`: not a name of a setting; use letters, digits, `_`, `-` and `.`, at most 128
+    line 3: `handler.greeter.settings.key`: write `env:` and the name of a variable, such as `env:API_KEY`
     line 6: `handler.greeter.secrets.key`: a secret does not belong in this file; write `env:NAME` or `file:PATH` for the place that has it
     line 7: `handler.greeter.secrets.other`: write `file:` and a path, such as `file:/run/secrets/api_key`
-    line 8: `handler.greeter.secrets.user` = "env:USER": `settings` has the same name; a handler could not tell them apart
+    line 8: `handler.greeter.secrets.user`: `settings` has the same name; a handler could not tell them apart
     "#
     );
     let text = "[handler.greeter]\nsecrets = { a = \"env:CLEAVE_TEST_VARIABLE_THAT_IS_NOT_SET\" }\n\
@@ -523,7 +506,7 @@ fn reports_invalid_and_missing_settings_without_secrets() {
         .to_string();
     for expected in [
         "has 2 problems",
-        "line 2: `handler.greeter.secrets.a` = \"env:CLEAVE_TEST_VARIABLE_THAT_IS_NOT_SET\": the environment variable",
+        "line 2: `handler.greeter.secrets.a`: cannot read its environment variable: it is not set",
         "line 4: `tls.roots` = \"no/such.pem\": `no/such.pem` cannot be read",
     ] {
         assert!(message.contains(expected), "{message}");

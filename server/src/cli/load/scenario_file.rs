@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use cleave_common::text;
+use cleave_common::{environment, text};
 use cleave_config::CONFIG_BYTES_MAX;
 use cleave_load_model::scenario::{Inputs, Problems, Scenario};
 use cleave_protocol::file_kind::FileKind;
@@ -81,10 +81,6 @@ impl Inputs for Folder<'_> {
     }
 
     fn environment(&self, name: &str) -> Result<String, InvalidInput> {
-        let value =
-            std::env::var_os(name).ok_or_else(|| format!("it is not set; run `export {name}=…` first"))?;
-        value
-            .into_string()
-            .map_err(|_| "it is not UTF-8; set it again".into())
+        environment::read(name)
     }
 }

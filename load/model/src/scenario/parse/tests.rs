@@ -129,10 +129,10 @@ const MISTAKES: &[(&str, &str, usize, &str)] = &[
         "must start with `/`",
     ),
     (
-        "a = 'env:A'",
+        "a = 'env:hunter2'",
         "body = '{a}'",
         2,
-        "cannot read the environment variable `A`: it is not set",
+        "cannot read the environment variable of `a`: it is not set",
     ),
     ("a = 'hunter2'", "", 2, "must be \"env:NAME\", or a table"),
     ("a = { uuid = true, pasword = 'hunter2' }", "", 2, "unknown key"),

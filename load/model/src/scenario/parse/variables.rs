@@ -179,7 +179,9 @@ impl Reader<'_> {
             .as_str()
             .and_then(|text| text.strip_prefix(ENVIRONMENT));
         if let Some(environment) = environment {
-            let source = self.environment(environment, item)?;
+            // Its name is left out, because the secret itself may have been written in its place.
+            let what = format!("the environment variable of `{name}`");
+            let source = self.environment(environment, &what, item)?;
             self.definitions.add(name, source, definition);
             return Some(());
         }
@@ -292,9 +294,8 @@ impl Reader<'_> {
         Some(())
     }
 
-    fn environment(&self, name: &str, at: &Item<'_, '_>) -> Option<Source> {
-        let what = format!("the environment variable `{name}`");
-        let value = self.input(at, &what, |inputs| inputs.environment(name))?;
+    fn environment(&self, name: &str, what: &str, at: &Item<'_, '_>) -> Option<Source> {
+        let value = self.input(at, what, |inputs| inputs.environment(name))?;
         Some(Source::Values([Value::text(value)].into()))
     }
 
@@ -397,7 +398,8 @@ impl Reader<'_> {
             return Ok(Some(self.definitions.add(name, Source::Target, 0)));
         }
         if let Some(environment) = name.strip_prefix(ENVIRONMENT) {
-            let source = self.environment(environment, at);
+            let what = format!("the environment variable `{environment}`");
+            let source = self.environment(environment, &what, at);
             return Ok(source.map(|source| self.definitions.add(name, source, 0)));
         }
         if name.ends_with(":number") || name.ends_with(":string") {

@@ -1,8 +1,7 @@
 //! `EngineAddress`: the engine of a queue as written in `cleave.toml`.
 
-use std::env;
-
 use cleave_common::address::Address;
+use cleave_common::environment;
 use cleave_protocol::{InvalidInput, invalid};
 use cleave_queue_engines::EngineKind;
 
@@ -131,9 +130,8 @@ impl EngineAddress {
     pub(super) fn resolve(&self) -> Result<Option<EngineUrl>, InvalidInput> {
         let named = match self {
             Self::Variable(name) => {
-                let text = env::var(name).map_err(|_| {
-                    invalid!("the environment variable `{name}` is not set; set it to the URL of the engine")
-                })?;
+                let text = environment::read(name)
+                    .map_err(|reason| invalid!("cannot read its environment variable: {reason}"))?;
                 Self::parse(&text)
                     .map_err(|reason| invalid!("the environment variable `{name}`: {reason}"))?
             }
@@ -142,8 +140,8 @@ impl EngineAddress {
         match named {
             Self::Sqlite => Ok(None),
             Self::Url(url) => Ok(Some(url)),
-            Self::Variable(name) => Err(invalid!(
-                "the environment variable names another one, `{name}`; set it to the URL of the engine"
+            Self::Variable(_) => Err(invalid!(
+                "the environment variable names another one; set it to the URL of the engine"
             )),
         }
     }

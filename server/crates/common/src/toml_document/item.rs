@@ -17,6 +17,8 @@ pub(super) struct Position<'r, 'i> {
     pub(super) key: String,
     pub(super) owner: Option<String>,
     pub(super) offset: usize,
+    /// True if problems must not quote the value here, or any value within it.
+    pub(super) is_secret: bool,
 }
 
 impl<'r, 'i> Position<'r, 'i> {
@@ -26,6 +28,7 @@ impl<'r, 'i> Position<'r, 'i> {
             key: String::new(),
             owner: None,
             offset: 0,
+            is_secret: false,
         }
     }
 
@@ -39,7 +42,7 @@ impl<'r, 'i> Position<'r, 'i> {
     }
 
     pub(super) fn report(&self, value: Option<String>, invalid: InvalidValue) {
-        let found = self.locate((), value.filter(|_| !invalid.is_secret));
+        let found = self.locate((), value);
         self.document.report(Problem {
             owner: self.owner.clone(),
             nearest: invalid.nearest,
@@ -167,7 +170,7 @@ impl<'r, 'i> Item<'r, 'i> {
 
     /// Returns the value as written, on one line, truncated, and without the password of a URL.
     fn written(&self) -> Option<String> {
-        if self.value().is_table() {
+        if self.position.is_secret || has_table(self.value()) {
             return None;
         }
         let text = self
@@ -184,5 +187,13 @@ impl<'r, 'i> Item<'r, 'i> {
             text.push('…');
         }
         Some(text)
+    }
+}
+
+/// Returns true for a table, and for an array with one. Any of its keys can have a secret.
+fn has_table(value: &DeValue<'_>) -> bool {
+    match value {
+        DeValue::Array(elements) => elements.iter().any(|element| has_table(element.get_ref())),
+        other => other.is_table(),
     }
 }

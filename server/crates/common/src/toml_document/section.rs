@@ -20,6 +20,8 @@ pub struct Section<'r, 'i> {
     known_keys: Vec<&'static str>,
     /// The keys whose value a reader has accepted.
     valid_keys: Vec<&'static str>,
+    /// The keys whose values no problem quotes.
+    secret_keys: Vec<&'static str>,
     /// True if subtables with any name are allowed beside the known keys.
     has_named_sections: bool,
 }
@@ -31,6 +33,7 @@ impl<'r, 'i> Section<'r, 'i> {
             table,
             known_keys: Vec::new(),
             valid_keys: Vec::new(),
+            secret_keys: Vec::new(),
             has_named_sections: false,
         }
     }
@@ -43,11 +46,18 @@ impl<'r, 'i> Section<'r, 'i> {
         self
     }
 
+    /// Keeps the value of a key, and all values within it, out of problems, also of those that are found later. Call it
+    /// before the key is read.
+    pub fn mark_secret(&mut self, key: &'static str) {
+        self.secret_keys.push(key);
+    }
+
     /// Returns all keys with their values.
     pub fn items(&self) -> impl Iterator<Item = (&'r str, Item<'r, 'i>)> {
         self.table.iter().map(|(name, value)| {
             let mut position = self.position.clone();
             position.offset = name.span().start;
+            position.is_secret |= self.secret_keys.iter().any(|key| *name.get_ref() == *key);
             if !position.key.is_empty() {
                 position.key.push('.');
             }
@@ -96,10 +106,12 @@ impl<'r, 'i> Section<'r, 'i> {
             return Vec::new();
         };
         for (_, item) in section.items().filter(|(_, item)| !item.value().is_table()) {
-            item.report(format!(
+            let reason = format!(
                 "belongs in a section with a name, `[{}.NAME]`",
                 section.position.key
-            ));
+            );
+            // The value is not quoted, because it can be a secret.
+            item.position.report(None, reason.into());
         }
         section.other_sections()
     }
@@ -213,12 +225,12 @@ impl<'r, 'i> Section<'r, 'i> {
         for (name, item) in self.items() {
             let is_section = self.has_named_sections && item.value().is_table();
             if !is_section && !known.contains(&name) {
-                item.report(InvalidValue {
+                let invalid = InvalidValue {
                     reason: format!("unknown key; known keys: `{}`{hint}", known.join("`, `")),
                     nearest: suggest(name, known.iter().copied()).map(str::to_owned),
-                    // The key can be a misspelt one for a secret.
-                    is_secret: true,
-                });
+                };
+                // The value is not quoted, because the key can be a misspelt one for a secret.
+                item.position.report(None, invalid);
             }
         }
     }

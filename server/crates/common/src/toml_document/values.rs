@@ -13,8 +13,6 @@ use toml::de::DeValue;
 pub struct InvalidValue {
     pub(super) reason: String,
     pub(super) nearest: Option<String>,
-    /// True if messages must not contain the value.
-    pub(super) is_secret: bool,
 }
 
 impl<T: Into<String>> From<T> for InvalidValue {
@@ -22,7 +20,6 @@ impl<T: Into<String>> From<T> for InvalidValue {
         Self {
             reason: reason.into(),
             nearest: None,
-            is_secret: false,
         }
     }
 }
@@ -46,16 +43,6 @@ pub fn path(value: &DeValue<'_>) -> Result<PathBuf, InvalidValue> {
 /// Returns a reader for strings that `parse` accepts.
 pub fn text<T, E: Display>(parse: impl Fn(&str) -> Result<T, E>) -> impl Reader<T> {
     move |value| parse(&string(value)?).map_err(|error| error.to_string().into())
-}
-
-/// Returns a reader whose errors do not contain the value.
-pub fn secret<T>(read: impl Reader<T>) -> impl Reader<T> {
-    move |value| {
-        read(value).map_err(|invalid| InvalidValue {
-            is_secret: true,
-            ..invalid
-        })
-    }
 }
 
 /// Returns a reader for integers within a range.
@@ -108,7 +95,6 @@ pub fn choice<T: Copy>(words: &[(&'static str, T)]) -> impl Reader<T> {
         choice.map(|(_, value)| *value).ok_or_else(|| InvalidValue {
             reason: format!("expected \"{}\"", allowed.join("\" or \"")),
             nearest: suggest(name, allowed.iter().copied()).map(str::to_owned),
-            is_secret: false,
         })
     }
 }

@@ -98,17 +98,24 @@ fn file_version(path: &Path) -> Option<FileVersion> {
 }
 
 fn load(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, Error> {
-    let read = |path: &Path| {
-        fs::read(path).map_err(|reason| Error::Read {
-            path: path.to_owned(),
-            reason,
-        })
-    };
     let invalid = |path: &Path, reason: String| Error::Invalid {
         path: path.to_owned(),
         reason,
     };
-    let parsed = pem::parse(&read(certificate)?, &read(key)?);
+    let chain = fs::read(certificate).map_err(|reason| Error::Read {
+        path: certificate.to_owned(),
+        reason,
+    })?;
+    // The error lacks the path, because the key itself may have been written in its place.
+    let private_key = fs::read(key).map_err(|reason| {
+        let remedy = "name a file that this user can read";
+        invalid(
+            certificate,
+            format!("its `key` cannot be read: {reason}; {remedy}"),
+        )
+    })?;
+
+    let parsed = pem::parse(&chain, &private_key);
     parsed.map(Arc::new).map_err(|error| match error {
         PemError::Certificate(reason) => invalid(certificate, reason),
         PemError::Key(reason) => invalid(key, reason),
@@ -164,6 +171,8 @@ mod tests {
         };
         error("cannot read");
         write_pair(&certificate, &key);
+        let pasted = CertificateFiles::open(&certificate, Path::new("hunter2")).unwrap_err();
+        assert!(!pasted.to_string().contains("hunter2"), "{pasted}");
         fs::copy(&certificate, &key).unwrap();
         error("tls.key` cannot be used: it has no private key");
         write_pair(&folder.path().join("other.crt"), &key);
