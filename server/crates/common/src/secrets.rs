@@ -1,13 +1,12 @@
 //! `Secrets`: finds secret values in texts for people, and replaces them.
 //!
 //! Libraries differ in which characters they escape, so the text is decoded and not the secret encoded. `escapes` has
-//! the encodings, which can be nested. A secret is also found without its outer blanks, in Base64, and by each long line.
-//!
-//! A secret URL is also found without its user and query, and by each of its tokens, because requests are described so.
-//! Another part of a secret is not found: whoever sends text and reads the result could guess it character by
-//! character. So redact a text before it is cut. `Debug` prints no secret.
+//! the encodings, which can be nested. A secret is also found without its outer blanks, in Base64, as a list of bytes,
+//! and by its `parts`. Other pieces of it are not found, so redact a text before it is cut. `Debug` prints no secret.
 
 mod escapes;
+mod forms;
+mod parts;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -16,77 +15,68 @@ use std::ops::Range;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
-use cleave_protocol::url::looks_like_token;
+use cleave_protocol::url::decode_literal;
 
 use escapes::{Decoded, Escapes};
+use forms::Forms;
 
 /// The text that replaces a secret.
 const PLACEHOLDER: &str = "[secret]";
-/// Minimum length of a secret without its outer blanks, in bytes. Shorter ones can be part of any text.
-const TRIMMED_BYTES_MIN: usize = 4;
-/// The same for a line that is found alone, and for a secret that is found in Base64.
-const PART_BYTES_MIN: usize = 8;
+/// Minimum length of a secret that is found in Base64 or as a list of bytes. Shorter ones can be part of any text.
+const ENCODED_BYTES_MIN: usize = 4;
+/// The same within longer data in Base64.
+const EMBEDDED_BYTES_MIN: usize = 8;
 /// Maximum number of encodings within each other, such as a URL in JSON in a Python string.
 const NESTING_MAX: usize = 3;
 /// Maximum number of bytes that nested escapes are expected to need for one byte.
 const ESCAPED_BYTES_MAX: usize = 12;
 
-/// The texts to search for, longest first.
+/// The texts to search for.
 #[derive(Clone, Default)]
-pub struct Secrets(Vec<String>);
+pub struct Secrets {
+    forms: Forms,
+    /// The length of the longest secret, in bytes.
+    longest_bytes: usize,
+}
 
 impl Secrets {
     /// No secrets.
-    pub const NONE: Self = Self(Vec::new());
+    pub const NONE: Self = Self {
+        forms: Forms::NONE,
+        longest_bytes: 0,
+    };
 
     /// Collects the values.
     pub fn new<'s>(values: impl IntoIterator<Item = &'s str>) -> Self {
-        let mut forms = Vec::new();
-        for value in values {
-            let trimmed = Some(value.trim()).filter(|text| text.len() >= TRIMMED_BYTES_MIN);
-            let lines = value
-                .lines()
-                .map(str::trim)
-                .filter(|line| line.len() >= PART_BYTES_MIN);
-            for text in trimmed
-                .into_iter()
-                .chain([value])
-                .chain(lines)
-                .chain(parts_of_url(value))
-            {
-                // Forms write `+` for a blank. Escapes of single bytes are decoded as if they were Latin-1.
-                for text in [text.to_owned(), text.replace(' ', "+")] {
-                    forms.extend([text.bytes().map(char::from).collect(), text]);
-                }
-            }
-            // Some encoders keep the escapes that a secret has already.
-            forms.extend(Decoded::new(value, Escapes::Percent).map(|decoded| decoded.text));
-            forms.extend(in_base64(value.as_bytes()));
+        let values: Vec<&str> = values.into_iter().collect();
+        Self {
+            forms: Forms::new(values.iter().copied().flat_map(forms_of).collect()),
+            longest_bytes: values.iter().map(|value| value.len()).max().unwrap_or(0),
         }
-        forms.retain(|form| form.len() >= TRIMMED_BYTES_MIN);
-        Self::from_forms(forms)
     }
 
     /// Returns these secrets together with others, or `None` if none of the others is new.
     pub fn extended(&self, others: &Self) -> Option<Self> {
-        let all = Self::from_forms(self.0.iter().chain(&others.0).cloned().collect());
-        (all.0.len() > self.0.len()).then_some(all)
+        let forms = Forms::new([self.forms.texts(), others.forms.texts()].concat());
+        (forms.texts().len() > self.forms.texts().len()).then(|| Self {
+            forms,
+            longest_bytes: self.longest_bytes.max(others.longest_bytes),
+        })
     }
 
-    fn from_forms(mut forms: Vec<String>) -> Self {
-        forms.sort_by(|a, b| b.len().cmp(&a.len()).then_with(|| a.cmp(b)));
-        forms.dedup();
-        Self(forms)
+    /// Returns these secrets, or the others if there are none.
+    pub fn or<'s>(&'s self, others: &'s Self) -> &'s Self {
+        if self.is_empty() { others } else { self }
     }
 
     /// Returns true if there are none.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.forms.texts().is_empty()
     }
 
     /// Returns the number of bytes that a secret can have in a text.
     pub fn longest(&self) -> usize {
-        self.0.first().map_or(0, String::len) * ESCAPED_BYTES_MAX
+        self.longest_bytes * ESCAPED_BYTES_MAX
     }
 
     /// Returns a text without the secrets.
@@ -157,9 +147,7 @@ impl Secrets {
 
     /// Returns the places of secrets that are within at most `nesting` encodings.
     fn find(&self, text: &str, nesting: usize) -> Vec<Range<usize>> {
-        // `contains` is much faster than the search for places, and most texts have no secret.
-        let present = self.0.iter().filter(|form| text.contains(form.as_str()));
-        let mut found: Vec<_> = present.flat_map(|form| occurrences(text, form)).collect();
+        let mut found = self.forms.places(text);
         if nesting > 0 {
             for decoded in Escapes::ALL
                 .into_iter()
@@ -177,34 +165,69 @@ fn occurrences(text: &str, form: &str) -> impl Iterator<Item = Range<usize>> {
     text.match_indices(form).map(|(at, form)| at..at + form.len())
 }
 
-/// Returns what gives away a secret that is a URL: its host together with its path, and its tokens.
-fn parts_of_url(secret: &str) -> Vec<&str> {
-    let Some((_, url)) = secret.trim().split_once("://") else {
-        return Vec::new();
-    };
-    let place = url.split(['?', '#']).next().unwrap_or_default();
-    let (authority, path) = place.split_at(place.find('/').unwrap_or(place.len()));
-    let host_at = authority.rfind('@').map_or(0, |at| at + 1);
+/// Returns all texts that give a secret away.
+fn forms_of(secret: &str) -> Vec<String> {
+    let trimmed = secret.trim();
+    let mut credentials = BTreeSet::from([secret.to_owned(), trimmed.to_owned()]);
+    for written in parts::credentials(trimmed) {
+        credentials.extend([written.to_owned(), decode_literal(written)]);
+        credentials.extend(unescaped(written));
+    }
 
-    // A host alone is no secret, and neither is a path such as `/orders`.
-    let host_and_path = (path.len() > 1).then(|| &place[host_at..]);
-    let tokens = url
-        .split(['/', '?', '#', '&', '=', ':', '@', '.'])
-        .filter(|part| looks_like_token(part));
-    host_and_path.into_iter().chain(tokens).collect()
+    // A key with several lines is often stored with `\n` between them.
+    let unescaped = unescaped(trimmed).unwrap_or_default();
+    let pieces = [trimmed, &unescaped]
+        .into_iter()
+        .flat_map(parts::lines_and_tokens);
+    let places = parts::places(trimmed);
+
+    let mut forms = Vec::new();
+    for text in pieces.chain(credentials.iter().chain(&places).map(String::as_str)) {
+        // Forms write `+` for a blank. Escapes of single bytes are decoded as if they were Latin-1.
+        for text in [text.to_owned(), text.replace(' ', "+")] {
+            forms.extend([text.bytes().map(char::from).collect(), text]);
+        }
+        // Some encoders keep the escapes that a secret has already.
+        forms.extend(Decoded::new(text, Escapes::Percent).map(|decoded| decoded.text));
+    }
+
+    for credential in credentials.iter().filter(|text| text.len() >= ENCODED_BYTES_MIN) {
+        forms.extend(in_base64(credential.as_bytes()));
+        forms.extend(as_byte_lists(credential.as_bytes()));
+    }
+    forms
+}
+
+fn unescaped(text: &str) -> Option<String> {
+    Decoded::new(text, Escapes::Backslash).map(|decoded| decoded.text)
 }
 
 /// Returns a secret in Base64, alone and at each position within longer data, as in `Authorization: Basic`.
 fn in_base64(secret: &[u8]) -> Vec<String> {
-    if secret.len() < PART_BYTES_MIN {
-        return Vec::new();
+    let mut parts = vec![secret];
+    if secret.len() >= EMBEDDED_BYTES_MIN {
+        // Only complete groups of three bytes do not depend on their neighbours.
+        parts.extend((0..3).map(|skipped| secret[skipped..].as_chunks::<3>().0.as_flattened()));
     }
-    // Only complete groups of three bytes do not depend on their neighbours.
-    let groups = (0..3).map(|skipped| secret[skipped..].as_chunks::<3>().0.as_flattened());
-    let parts = groups.chain([secret]);
+
     parts
+        .into_iter()
         .flat_map(|part| [STANDARD_NO_PAD.encode(part), URL_SAFE_NO_PAD.encode(part)])
         .collect()
+}
+
+/// Returns a secret in hexadecimal digits, and as Node.js, Rust, Go and JSON print an array of bytes.
+fn as_byte_lists(secret: &[u8]) -> [String; 6] {
+    let hexadecimal: Vec<String> = secret.iter().map(|byte| format!("{byte:02x}")).collect();
+    let decimal: Vec<String> = secret.iter().map(u8::to_string).collect();
+    [
+        hexadecimal.concat(),
+        hexadecimal.concat().to_uppercase(),
+        hexadecimal.join(" "),
+        decimal.join(", "),
+        decimal.join(" "),
+        decimal.join(","),
+    ]
 }
 
 impl fmt::Debug for Secrets {
@@ -298,6 +321,88 @@ mod tests {
                 "GET chat.example/orders, postgresql",
                 "GET chat.example/orders, postgresql",
             ),
+        ] {
+            assert_eq!(secrets.redact(text), expected);
+        }
+    }
+
+    #[test]
+    fn credential_is_found_without_the_rest_of_its_secret() {
+        for secret in [
+            "postgres://ada:hunter2@db/orders",
+            "postgresql+pg8000://ada:hunter%32@db:5432/orders?sslmode=require",
+            "redis://:hunter2@cache",
+            "nats://ada:hunter2@one,nats://ada:hunter2@two",
+            "https://hunter2@errors.example/7",
+            "https://hunter2:@pay.example",
+            "https://api.example/v1?api_key=hunter2&region=north",
+            "jdbc:sqlserver://db;user=ada;password=hunter2;encrypt=true",
+            "host=db user=ada password=hunter2 dbname=orders",
+            "host=db password = 'hunter2' dbname=orders",
+            "Server=db;User Id=ada;Pwd={hunter2};Database=orders",
+            "AccountName=ada;AccountKey=hunter2",
+            "cache:6379,password=hunter2,ssl=true",
+            "ada:hunter2@tcp(db:3306)/orders",
+            "ada:hunter2",
+            "Bearer hunter2",
+            r#"{"user":"ada","client_secret":"hunter\u0032","useAuth":true}"#,
+            "user: ada\npassword: hunter2\n",
+        ] {
+            let redacted = Secrets::new([secret]).redact("ada, orders, north, true: hunter2 is wrong");
+            assert_eq!(
+                redacted, "ada, orders, north, true: [secret] is wrong",
+                "{secret}"
+            );
+        }
+    }
+
+    #[test]
+    fn credential_is_found_in_each_reading_and_encoding() {
+        let secrets = Secrets::new(["https://ada:p%40ss%C3%BC@api.example", "redis://:to@ken1@cache"]);
+        for text in [
+            "p@ssü",
+            "p%40ss%c3%bc",
+            r"p@ss\u00fc",
+            "to@ken1",
+            "YWRhOnBAc3PDvA",
+            "cEBzc8O8",
+            "70407373c3bc",
+            "70407373C3BC",
+            "70 40 73 73 c3 bc",
+            "112, 64, 115, 115, 195, 188",
+            "112 64 115 115 195 188",
+            "112,64,115,115,195,188",
+        ] {
+            assert_eq!(secrets.redact(text), "[secret]", "{text}");
+        }
+    }
+
+    #[test]
+    fn line_of_a_key_is_found_however_the_key_is_stored() {
+        let key = r"-----BEGIN KEY-----\nfirst/line+of/it\nsecond/line+of/it\n-----END KEY-----";
+        for secret in [
+            key.replace(r"\n", "\r\n"),
+            key.to_owned(),
+            format!(r#"{{"private_key": "{key}"}}"#),
+        ] {
+            let redacted = Secrets::new([secret.as_str()]).redact("at second/line+of/it");
+            assert_eq!(redacted, "at [secret]", "{secret}");
+        }
+    }
+
+    #[test]
+    fn path_is_found_alone_if_nothing_else_protects_its_url() {
+        let secrets = Secrets::new([
+            "https://Chat.example:443/hooks/sesame/",
+            "https://Push.example:443/ab12",
+            "https://shop.example/api/v1",
+            "https://ada:hunter2@shop.example/customers",
+            "postgres://ada@db/inventory",
+        ]);
+        for (text, expected) in [
+            ("failed with url: /hooks/sesame", "failed with url: [secret]"),
+            ("https://push.example/ab12/json", "https://[secret]/json"),
+            ("/api/v1 /customers /inventory", "/api/v1 /customers /inventory"),
         ] {
             assert_eq!(secrets.redact(text), expected);
         }

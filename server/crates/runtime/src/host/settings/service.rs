@@ -40,8 +40,7 @@ impl SettingsDispatch {
         let handlers = self.handlers.read();
         let settings = handlers.values().flat_map(|handler| &handler.settings);
         let secrets = settings.filter(|setting| setting.is_secret);
-        // A server that refuses a token may repeat it without its scheme.
-        Secrets::new(secrets.map(|setting| setting.value.trim_start_matches("Bearer ")))
+        Secrets::new(secrets.map(|setting| setting.value.as_str()))
     }
 
     fn serve(&self, call: &Call) -> Result<Reply, CallError> {
