@@ -152,7 +152,7 @@ fn secret_url_is_in_no_part_of_a_span() {
     );
     let home = Home::with(&[])
         .copies("guests/call-graph", &["api"])
-        .with_variable("HOOK", &format!("http://{host}/sesame?wait=true"))
+        .with_variable("HOOK", &format!("http://{host}/sesame/{TOKEN}?wait=true"))
         .rules(&rules)
         .start();
 
@@ -160,7 +160,7 @@ fn secret_url_is_in_no_part_of_a_span() {
         if is_apart {
             home.place_apart();
         }
-        let spans = spans_of(&home, &format!("/~api/get.{host}(sesame)"), 4);
+        let spans = spans_of(&home, &format!("/~api/get.{host}(sesame/{TOKEN})"), 4);
         let outgoing = spans
             .iter()
             .find(|span| span.text_attribute("url.full").is_some())

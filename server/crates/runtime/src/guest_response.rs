@@ -52,7 +52,7 @@ pub(super) struct HandledRequest {
 pub(super) struct ActiveRequest {
     pub(super) handler: HandlerName,
     /// Method and path.
-    pub(super) name: String,
+    pub(super) name: Arc<str>,
     pub(super) settings: Arc<Settings>,
     /// The moving deadline of the exchange.
     pub(super) progress: Arc<Progress>,

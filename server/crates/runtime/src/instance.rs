@@ -422,7 +422,7 @@ impl Instance {
         let deadline = self.store.data().call.moving_deadline();
         let active = ActiveRequest {
             handler: name.clone(),
-            name: request.head.name(),
+            name: self.store.data().call.name.to_text(),
             settings: Arc::clone(&self.store.data().settings),
             progress: Arc::clone(&request.progress),
             outgoing_time: self.store.data().call.outgoing_time.clone(),

@@ -3,7 +3,7 @@
 //! A call of a missing function, of another type or with values that cannot be serialized therefore uses no instance.
 
 use cleave_call::dispatch::Call;
-use cleave_call::telemetry::{OpenSpan, fields, http_method};
+use cleave_call::telemetry::{OpenSpan, Secrets, fields, http_method};
 use cleave_protocol::builtin::messaging::INCOMING_HANDLER;
 use cleave_protocol::builtin::program::{ProgramInput, is_run};
 use cleave_protocol::span::Value;
@@ -37,7 +37,7 @@ impl Invocation {
             let request = http_call::Request::decode(&call.args)
                 .map_err(|error| invalid_arguments_error("HTTP request", error))?;
             if let Some(span) = span {
-                name_request_span(span, &request);
+                name_request_span(span, &request, deployed.settings.secrets());
             }
             return Ok(Self::Http(request));
         }
@@ -74,10 +74,10 @@ impl Invocation {
 }
 
 /// Sets the span's name and attributes from the request, because users search for these.
-fn name_request_span(span: &mut OpenSpan, request: &http_call::Request) {
+fn name_request_span(span: &mut OpenSpan, request: &http_call::Request, own_secrets: &Secrets) {
     let text = |text: &str| Value::Text(text.into());
     // A secret can span several segments, and would not be found with a placeholder in it.
-    let path = span.secrets().redact(request.route());
+    let path = span.secrets().or(own_secrets).redact(request.route());
     let path = without_tokens(&path);
 
     let record = span.span_mut();

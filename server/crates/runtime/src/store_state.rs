@@ -4,6 +4,7 @@
 //! deadline, trace, log lines and outgoing time. It is set before the call and taken after it, so that the next call
 //! cannot see it.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
@@ -16,6 +17,7 @@ use cleave_common::shutdown::Tasks;
 use cleave_protocol::http_call::Request;
 use cleave_protocol::log_record::REQUEST_NAME_BYTES_MAX;
 use cleave_protocol::span::LOG_BYTES_MAX;
+use cleave_protocol::url::without_tokens;
 use cleave_protocol::{
     CallError, FunctionPath, HandlerName, InterfaceName, SpanStatus, TraceContext, TypeHash,
 };
@@ -87,11 +89,12 @@ pub(super) enum CallName {
 impl CallName {
     /// Returns the name of an HTTP request: its method and path, truncated to [`REQUEST_NAME_BYTES_MAX`].
     pub(super) fn from_request(request: &Request, secrets: &Secrets) -> Self {
-        Self::Request(
-            secrets
-                .redact_and_cut(&request.name(), REQUEST_NAME_BYTES_MAX)
-                .into(),
-        )
+        // A secret can span several segments, and would not be found with a placeholder in it.
+        let name = match secrets.redact(request.route()) {
+            Cow::Borrowed(_) => request.name(),
+            Cow::Owned(path) => format!("{} {}", request.method, without_tokens(&path)),
+        };
+        Self::Request(name[..name.floor_char_boundary(REQUEST_NAME_BYTES_MAX)].into())
     }
 
     /// Returns the name for the log store.
@@ -486,5 +489,26 @@ impl WasiHttpView for StoreState {
             table: &mut self.table,
             hooks: &mut self.outgoing_http,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_of_a_request_has_no_part_of_a_secret() {
+        let secret = "sesame/5f2b9c0e7a41d386";
+        let request = Request {
+            method: "GET".to_owned(),
+            scheme: "http".to_owned(),
+            authority: "shop".to_owned(),
+            path: format!("/{secret}/Hn4vTq8Lw2Xc7Rb5?page=2"),
+            headers: Vec::new(),
+            body: Bytes::new(),
+        };
+
+        let name = CallName::from_request(&request, &Secrets::new([secret]));
+        assert_eq!(&*name.to_text(), "GET /[secret]/{token}");
     }
 }

@@ -24,12 +24,14 @@ pub(super) struct ClientSpan {
 }
 
 impl ClientSpan {
-    /// Opens the span of a request of `call`, and adds the trace context to the request.
+    /// Opens the span of a request of `call`, and adds the trace context to the request. Only the recorder of home
+    /// knows secrets, so other nodes need those of the handler.
     pub(super) fn begin<B>(
         recorder: &Arc<Recorder>,
         call: &TraceContext,
         propagated: &Propagated,
         handler: &HandlerName,
+        own_secrets: &Secrets,
         request: &mut Request<B>,
     ) -> Self {
         let name = span_name(request.method().as_str(), request.uri());
@@ -38,7 +40,7 @@ impl ClientSpan {
         http_method::add(&mut record.attributes, request.method().as_str());
         record
             .attributes
-            .extend(attributes(request.uri(), recorder.secrets()));
+            .extend(attributes(request.uri(), recorder.secrets().or(own_secrets)));
         // Stays if the guest drops the request before the response arrives.
         record.status = SpanStatus::Failed {
             code: ErrorCode::Cancelled,

@@ -253,6 +253,7 @@ impl OutgoingHttp {
             &self.trace,
             &self.propagated,
             &self.handler,
+            self.settings.secrets(),
             &mut request,
         );
         Ok(Box::pin(async move {

@@ -120,6 +120,7 @@ pub(super) fn start<'a>(
     instance: &Instance,
     spec: &InstanceSpec,
     job: HttpJob,
+    name: Arc<str>,
     since: Option<Instant>,
 ) -> wasmtime::Result<(TaskGroupId, JobFuture<'a>)> {
     let HttpJob {
@@ -130,7 +131,7 @@ pub(super) fn start<'a>(
     let IncomingRequest { head, rest, progress } = request;
     let request = Arc::new(ActiveRequest {
         handler: spec.handler.clone(),
-        name: head.name(),
+        name,
         settings: accessor.with(|mut access| Arc::clone(&access.data_mut().settings)),
         progress,
         outgoing_time,

@@ -53,7 +53,10 @@ impl<'a> StartedJob<'a> {
                     }
                 }
             }),
-            JobWork::Http(request) => http::start(accessor, instance, spec, *request, started_at),
+            JobWork::Http(request) => {
+                let name = job.call.name.to_text();
+                http::start(accessor, instance, spec, *request, name, started_at)
+            }
         };
         match started {
             Ok((task, result)) => {
