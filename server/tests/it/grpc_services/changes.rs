@@ -234,20 +234,20 @@ fn versions_with_other_numbers_never_run_together_and_queued_calls_keep_theirs()
     let store = Store::start();
     let version = |fields: &str| {
         store.set_fields(fields);
-        std::fs::read(store.build("shop", true)).unwrap()
+        std::fs::read(store.build("till", true)).unwrap()
     };
     let first = version("uint32 price = 1;");
     let renamed = version("uint32 cents = 1;");
     let renumbered = [version("uint32 price = 2;"), version("uint32 euros = 3;")];
     store.set_fields("uint32 marks = 1; uint32 price = 2; uint32 euros = 3;");
 
-    let file = store.server.folder.path().join("shop.wasm");
+    let file = store.server.folder.path().join("till.wasm");
     let path = file.to_str().unwrap();
-    let rules = format!("{}[edge.'shop -> {KIT}']\nvia = 'queue'\n", store.rules());
+    let rules = format!("{}[edge.'till -> {KIT}']\nvia = 'queue'\n", store.rules());
     let home = Home::with(&[]).more_rules(&rules).start();
     let server = home.url();
     let run = |args: &[&str]| cleave(&[args, &["--server", &server]].concat());
-    let send = || home.call("test:kit/shop", "run", &json!([])).expect::<Value>();
+    let send = || home.call("test:kit/till", "run", &json!([])).expect::<Value>();
 
     for same_numbers in [renamed, first] {
         std::fs::write(&file, same_numbers).unwrap();
@@ -258,17 +258,17 @@ fn versions_with_other_numbers_never_run_together_and_queued_calls_keep_theirs()
 
     for (number, newer) in (1_u8..).zip(renumbered) {
         std::fs::write(&file, newer).unwrap();
-        for command in [&["canary", "start", "shop", path][..], &["deploy", path]] {
+        for command in [&["canary", "start", "till", path][..], &["deploy", path]] {
             let refusal = run(command).failed(1).stderr;
-            assert!(refusal.contains("cleave handler stop shop"), "{refusal}");
+            assert!(refusal.contains("cleave handler stop till"), "{refusal}");
         }
 
-        run(&["queue", "pause", "shop.grpc-kit"]).ok();
+        run(&["queue", "pause", "till.grpc-kit"]).ok();
         send();
-        run(&["handler", "stop", "shop"]).ok();
+        run(&["handler", "stop", "till"]).ok();
         deploy(&home, &file);
-        run(&["handler", "start", "shop"]).ok();
-        run(&["queue", "resume", "shop.grpc-kit"]).ok();
+        run(&["handler", "start", "till"]).ok();
+        run(&["queue", "resume", "till.grpc-kit"]).ok();
         wait_edge(&home, "queue", "grpc:kit", usize::from(number) + 1);
         assert_eq!(store.take(), [number << 3, 8]);
     }
