@@ -71,7 +71,8 @@ async fn run_with(compare: &Compare, stop: &Stop, sink: &Sink) -> anyhow::Result
     let running = compare
         .options
         .compare(String::new(), stop, sink, async |lease| run(compare, lease).await);
-    tokio::time::timeout(Duration::from_secs(120), running)
+    // A pause during the trial can lead to a low rate, at which the first stage alone has nine rounds of 10 s.
+    tokio::time::timeout(Duration::from_secs(300), running)
         .await
         .expect("a comparison has an end")
 }
