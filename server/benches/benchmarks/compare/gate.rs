@@ -1,7 +1,8 @@
-//! `Gate`: a proxy before the ingress that holds the requests of a side for the number of µs in its name.
+//! `Gate`: a proxy before the ingress that holds the responses of a side for the number of µs in its name.
 //!
 //! It reads the clock in a loop, because a sleep takes longer than requested. So the cost is exact, and no part of Cleave
-//! takes part in it. All sides pay for the way through the proxy alike.
+//! takes part in it. All sides pay for the way through the proxy alike. Holding a request would cost more than its
+//! time, because the ingress would fall asleep between the connection and the request.
 
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
@@ -56,12 +57,13 @@ impl Gate {
         client.set_nodelay(true)?;
         server.set_nodelay(true)?;
 
+        let owed = Mutex::new(Duration::ZERO);
         thread::scope(|scope| {
             scope.spawn(|| {
-                let _ = forward(&server, client, |_| Duration::ZERO);
+                let _ = forward(&server, client, |_| hold(std::mem::take(&mut *owed.lock())));
                 client.shutdown(Shutdown::Both)
             });
-            let _ = forward(client, &server, |request| self.cost_of(request));
+            let _ = forward(client, &server, |request| *owed.lock() = self.cost_of(request));
             server.shutdown(Shutdown::Both)
         })
     }
@@ -81,8 +83,8 @@ impl Gate {
     }
 }
 
-/// Copies a stream. Without a body, a request is one read.
-fn forward(mut from: &TcpStream, mut to: &TcpStream, cost: impl Fn(&[u8]) -> Duration) -> io::Result<()> {
+/// Copies a stream, and calls `before_write` with each part. Without a body, a request is one read.
+fn forward(mut from: &TcpStream, mut to: &TcpStream, before_write: impl Fn(&[u8])) -> io::Result<()> {
     let mut buffer = vec![0; 64 << 10];
     loop {
         let count = from.read(&mut buffer)?;
@@ -90,12 +92,16 @@ fn forward(mut from: &TcpStream, mut to: &TcpStream, cost: impl Fn(&[u8]) -> Dur
             return Ok(());
         }
 
-        let cost = cost(&buffer[..count]);
-        let due = Instant::now() + cost;
-        while Instant::now() < due {
-            std::hint::spin_loop();
-        }
+        before_write(&buffer[..count]);
         to.write_all(&buffer[..count])?;
+    }
+}
+
+/// Keeps a core busy for this time.
+pub fn hold(time: Duration) {
+    let began = Instant::now();
+    while began.elapsed() < time {
+        std::hint::spin_loop();
     }
 }
 

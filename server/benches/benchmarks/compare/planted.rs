@@ -7,14 +7,14 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cleave_common::statistics::{Test, student};
 use cleave_load::reports::report::Report;
 use cleave_protocol::format::duration_f64;
 use tokio::runtime::Runtime;
 
-use super::gate::{Gate, PLUS};
+use super::gate::{Gate, PLUS, hold};
 use super::run;
 use crate::process::Process;
 use crate::table::{Bound, Row, quantile};
@@ -66,10 +66,7 @@ fn beside_busy_loop<T>(work: impl FnOnce() -> T) -> T {
     static IS_DONE: AtomicBool = AtomicBool::new(false);
     thread::spawn(|| {
         while !IS_DONE.load(Ordering::Relaxed) {
-            let began = Instant::now();
-            while began.elapsed() < BUSY_TIME {
-                std::hint::spin_loop();
-            }
+            hold(BUSY_TIME);
             thread::sleep(BUSY_TIME);
         }
     });
