@@ -68,32 +68,6 @@ pub(super) fn added(report: &Report, comparison: &Comparison, operation: &str) -
     parts
 }
 
-/// Returns what the real placements add to the measured difference of an operation. Returns `None` if no hop has moved.
-///
-/// The handlers that a side leaves on the home node make Cleave's own hops through a socket, and the real ones within a
-/// process. That cancels out, except for the hops that only one of the sides makes in this way.
-pub(super) fn unmeasured_ns(report: &Report, comparison: &Comparison, operation: &str) -> Option<f64> {
-    // Older runs have measured the real placements.
-    report.experiment.as_ref()?;
-
-    let (base, other) = critical_paths(report, comparison, operation)?;
-    let ns = own_socket_ns(base, other) - own_socket_ns(other, base);
-    (ns != 0.0).then_some(ns)
-}
-
-/// Returns the overhead of the hops that use the socket on `path`, but not on `counterpart`.
-fn own_socket_ns(path: &[AwaitedCalls], counterpart: &[AwaitedCalls]) -> f64 {
-    let uses_socket = |calls: &AwaitedCalls| calls.is_hop_of_cleave() && calls.remote_calls == 0.0;
-    let has_moved = |calls: &AwaitedCalls| {
-        let mut others = counterpart.iter();
-        others
-            .any(|other| other.caller == calls.caller && other.callee == calls.callee && !uses_socket(other))
-    };
-
-    let moved = path.iter().filter(|calls| uses_socket(calls) && has_moved(calls));
-    moved.map(|calls| calls.overhead_ns).sum()
-}
-
 /// Returns the table of the time that a placement adds to an operation, if that is known.
 pub(super) fn added_section(report: &Report, comparison: &Comparison, operation: &str) -> Option<Section> {
     let parts = added(report, comparison, operation);

@@ -13,8 +13,6 @@ use crate::reports::scale;
 use crate::statistics::traced_calls::AwaitedCalls;
 
 const CPU_UNKNOWN: &str = "not known, because of other traffic";
-/// Share of a difference from which the time that it lacks matters more than CPU time and memory.
-const UNMEASURED_SHARE_MIN: f64 = 0.1;
 const ONLY_OWN_HOPS: &str =
     " That is the cost of Cleave's own hops: the request waits for no remote call between handlers.";
 
@@ -64,14 +62,6 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
         let calls = operation.and_then(|operation| sequence(report, comparison, &operation.name));
         let at = if network(report, &other.name).is_some() { 0 } else { costs.len() };
         costs.splice(at..at, calls);
-        if let Some(operation) = operation
-            && let Some(ns) = edges::unmeasured_ns(report, comparison, &operation.name)
-        {
-            let measured_ns = operation.metric.other - operation.metric.base;
-            let is_large = ns.abs() >= UNMEASURED_SHARE_MIN * measured_ns.abs();
-            let at = if is_large { 0 } else { costs.len() };
-            costs.insert(at, unmeasured(comparison, operation, ns));
-        }
         sentences.extend(costs);
 
         // What only an undecided run has comes later, so that it displaces none of these from one screen.
@@ -80,24 +70,6 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
         sentences.extend(deliveries(base, other));
     }
     sentences
-}
-
-/// Names the time that the measured difference lacks, and the sum if that difference is known.
-fn unmeasured(comparison: &Comparison, operation: &ComparedOperation, ns: f64) -> String {
-    let metric = &operation.metric;
-    let sum = if metric.verdict.has_winner() {
-        format!(
-            ", so expect {} in all",
-            format::signed_duration(metric.other - metric.base + ns)
-        )
-    } else {
-        String::new()
-    };
-    format!(
-        "Not included for {}: about {}. Outside an experiment, handlers on the home node do not pay for Cleave's own hops{sum}.",
-        comparison.other,
-        format::signed_duration(ns)
-    )
 }
 
 /// Gives the time that the calls add to an operation whose own time varies too much for a verdict.

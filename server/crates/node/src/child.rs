@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use cleave_call::dispatch::Dispatcher;
 use cleave_call::telemetry::Recorder;
 use cleave_common::clock::Clock;
 use cleave_common::error_chain;
@@ -27,7 +28,7 @@ use cleave_transport as transport;
 use cleave_transport::{Identity, PeerTransport};
 use tokio::sync::mpsc;
 
-use super::local_node::{LocalNode, ReleaseTimer};
+use super::local_node::{LocalNode, ReleaseTimer, SocketEnd, is_home_of_side};
 use crate::cluster::CONNECTIONS_MAX;
 use crate::grpc_services::GrpcServices;
 use metrics_timer::MetricsTimer;
@@ -75,7 +76,9 @@ async fn run(bootstrap: NodeBootstrap) -> anyhow::Result<()> {
     .with_home_process(std::os::unix::process::parent_id());
     let runtime = Arc::new(runtime);
     runtime.start_maintenance(&tasks);
-    let local = LocalDispatch::dispatcher(Arc::clone(&runtime), None);
+    let has_socket = is_home_of_side(&bootstrap.node);
+    let services = has_socket.then(|| Arc::new(SocketEnd) as Dispatcher);
+    let local = LocalDispatch::dispatcher(Arc::clone(&runtime), services);
     let identity = Identity::from(&bootstrap);
     let listen = bootstrap.listen.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
     let (control, inbox) = mpsc::channel(256);
@@ -93,6 +96,10 @@ async fn run(bootstrap: NodeBootstrap) -> anyhow::Result<()> {
     let quic = PeerTransport::bind(config, Arc::clone(&local), control, tasks.child())?;
     let grpc_services = GrpcServices::new(&runtime, Arc::clone(&router) as _);
     let local_node = LocalNode::new(runtime, router, local, quic, grpc_services, &tasks);
+    if has_socket {
+        local_node.built_in_exports.lock().push(SocketEnd::export());
+        local_node.publish_exports();
+    }
     life::announce_address(local_node.quic.local_addr())?;
     let context = ChildContext {
         local_node,

@@ -36,7 +36,7 @@ use tokio::sync::mpsc;
 
 use super::cert_rotation;
 use super::event_log::EventLog;
-use super::local_node::LocalNode;
+use super::local_node::{LocalNode, SideSocket};
 use super::nodes::NodeRegistry;
 use super::services::{Services, built_in_exports};
 use crate::grpc_services::GrpcServices;
@@ -127,7 +127,9 @@ impl ClusterConfig<'_> {
             .runtime
             .sibling(Arc::clone(&router) as _, Arc::clone(self.recorder));
         let runtime = Arc::new(runtime);
-        let local = LocalDispatch::dispatcher(Arc::clone(&runtime), Some(Arc::new(services)));
+        let socket = Arc::new(SideSocket::default());
+        let services = socket.add_to_services(Arc::new(services));
+        let local = LocalDispatch::dispatcher(Arc::clone(&runtime), Some(services));
 
         let (control, control_messages) = mpsc::channel(CONTROL_QUEUE_MAX);
         let endpoint = transport::Config {
@@ -141,6 +143,7 @@ impl ClusterConfig<'_> {
 
         let grpc_services = home.grpc_services.of_side(Arc::clone(&router) as _);
         let local_node = LocalNode::new(runtime, router, local, quic, grpc_services, self.tasks);
+        local_node.side_socket.get_or_init(|| socket);
         // Nobody reads it. The many processes of sides would push the operator's events out.
         let event_log = Arc::new(EventLog::new(self.recorder.clock().clone()));
         let (machines, sockets) = (operator.machines.clone(), operator.sockets.clone());

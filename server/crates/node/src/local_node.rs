@@ -5,9 +5,10 @@
 //! later, because calls by the old routes may still arrive.
 
 mod file_instances;
+mod side_socket;
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cleave_call::dispatch::Dispatcher;
@@ -22,6 +23,7 @@ use cleave_transport::{CodecLoopback, ExportEntry, PeerTransport};
 use parking_lot::Mutex;
 
 pub(crate) use self::file_instances::ReleaseTimer;
+pub(crate) use self::side_socket::{SideSocket, SocketEnd, is_home_of_side};
 use super::access_control::{ACCESS_GRACE, AccessControl};
 use super::affinity::exported_functions;
 use super::grpc_services::GrpcServices;
@@ -43,6 +45,8 @@ pub(super) struct LocalNode {
     pub(super) tasks: Tasks,
     /// Built-in functions and queued edges that home serves to its children.
     pub(super) built_in_exports: Mutex<Vec<ExportEntry>>,
+    /// Only home has one, in the node that serves a side.
+    pub(super) side_socket: OnceLock<Arc<SideSocket>>,
     routes: Mutex<Arc<Routes>>,
     /// Permissions of callers on this node.
     access: Mutex<AccessControl>,
@@ -72,6 +76,7 @@ impl LocalNode {
             local,
             tasks: tasks.child(),
             built_in_exports: Mutex::default(),
+            side_socket: OnceLock::new(),
             routes: Mutex::default(),
             access: Mutex::default(),
             assigned: Mutex::default(),
@@ -172,6 +177,10 @@ impl LocalNode {
     pub(super) fn apply(self: &Arc<Self>, routes: &Arc<Routes>) {
         *self.routes.lock() = Arc::clone(routes);
         self.access.lock().apply(&self.quic, routes);
+        if let Some(socket) = self.side_socket.get() {
+            socket.apply(routes, |node| self.target_of(node, &routes.transport).dispatcher);
+        }
+
         let table = RouteTable::build(routes, |node, config| self.dispatch_target(routes, node, config));
         let services = self.grpc_services.apply(&routes.services);
         let processes = self.processes_with_parts(routes);
@@ -243,8 +252,12 @@ impl LocalNode {
             route.incarnation,
         );
         let transport = self.quic.transport_to(route.address, config.between_nodes);
+        let dispatcher = match self.side_socket.get() {
+            Some(socket) if !is_home_of_side(&route.name) => socket.add_to_client(client),
+            _ => client as Dispatcher,
+        };
         Target {
-            dispatcher: client,
+            dispatcher,
             transport: transport.transport(),
         }
     }

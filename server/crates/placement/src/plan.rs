@@ -114,11 +114,10 @@ impl Plan {
     }
 
     /// Returns the plan with the node names of an experiment's side, if there is one. A further child node then runs the
-    /// handlers of the home node.
+    /// handlers of the home node. It also exists without any, because every side has to pay for its socket.
     #[must_use]
     pub fn in_side(mut self, side: Option<SideId>) -> Self {
         let Some(side) = side else { return self };
-        self.nodes.retain(|node| !node.handlers.is_empty());
         for node in &mut self.nodes {
             node.name = node.name.in_side(side);
         }

@@ -68,7 +68,6 @@ fn split_pays_the_network_only_between_handlers_and_keeps_the_requests_without_i
     for text in [
         "at a network delay of 50ms each way",
         "Cleave's own hops +",
-        "Not included for two: about +",
         "waits for 1 remote call in sequence",
     ] {
         assert!(summary.contains(text), "{summary}");

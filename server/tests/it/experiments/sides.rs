@@ -38,7 +38,7 @@ fn failing(handler: &str) -> Value {
 }
 
 /// Calls a function at the ingress, as a load generator does.
-fn call(home: &Home, ingress: &Client, (owner, function): (&str, &str), args: &Value) -> Response {
+pub(super) fn call(home: &Home, ingress: &Client, (owner, function): (&str, &str), args: &Value) -> Response {
     let request = Req::to(&endpoints::CALL_TOKEN).json(&json!({"owner": owner, "function": function}));
     let CallToken { token } = home.api.send(request).expect();
     let request = Req::new(Method::POST, &format!("{CALL_PREFIX}{function}"));
@@ -135,7 +135,10 @@ fn parts_run_in_a_side_and_another_placement_replaces_it() {
     let lease = TestLease::begin(&home);
 
     let apart = lease.set_overlay(&json!({"placement": {"mode": "apart"}}));
-    assert_eq!(node_names(&apart), ["side-1.shop", "side-1.shop-prices"]);
+    assert_eq!(
+        node_names(&apart),
+        ["side-1.home", "side-1.shop", "side-1.shop-prices"]
+    );
     assert_eq!(result(&apart).text(), "11");
 
     let replica = with(&failing("shop"), "replica", json!("shop-2"));

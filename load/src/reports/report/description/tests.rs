@@ -201,39 +201,6 @@ fn own_hops_are_what_ingress_state_and_queues_add() {
 }
 
 #[test]
-fn socket_that_only_one_side_pays_is_added_to_the_difference() {
-    let mut report = comparison();
-    // The way from the ingress uses the socket on both sides, and the way to the state only on the first.
-    for (placement, (state_ns, remote_calls)) in
-        report.placements.iter_mut().zip([(300e3, 0.0), (500e3, 2.0)])
-    {
-        let mut path = critical_path(&[("frontend", state_ns / 2.0), ("state", state_ns)], 0.0).unwrap();
-        "ingress".clone_into(&mut path[0].caller);
-        path[1].remote_calls = remote_calls;
-        placement.operations[0].critical_path = Some(path);
-    }
-    let unmeasured = |report: &Report| edges::unmeasured_ns(report, &report.comparisons[0], "index");
-    assert_eq!(unmeasured(&report), None, "a run without sides");
-
-    report.experiment = Some(Box::default());
-    assert_eq!(
-        summary::sentences(&report)[1],
-        "Not included for apart: about +300 µs. Outside an experiment, handlers on the home node do not pay for \
-         Cleave's own hops, so expect +1.80 ms in all."
-    );
-
-    let [base, other] = [0, 1].map(|side| report.placements[side].operations[0].critical_path.take());
-    report.placements[0].operations[0]
-        .critical_path
-        .clone_from(&other);
-    report.placements[1].operations[0].critical_path = base;
-    assert_eq!(unmeasured(&report), Some(-300e3));
-
-    report.placements[1].operations[0].critical_path = other;
-    assert_eq!(unmeasured(&report), None, "a side against itself");
-}
-
-#[test]
 fn headline_says_if_only_own_hops_add_the_time() {
     let mut report = comparison();
     let is_said = |report: &Report| report.summary().title.contains("the cost of Cleave's own hops");

@@ -188,6 +188,9 @@ impl Side {
         }
         // The routes and the endpoint refer to each other.
         self.nodes.local_node.router.swap(RouteTable::default());
+        if let Some(socket) = self.nodes.local_node.side_socket.get() {
+            socket.close();
+        }
 
         let folders = self.folders.lock().take();
         let _ = tokio::task::spawn_blocking(move || drop(folders)).await;

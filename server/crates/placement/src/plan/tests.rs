@@ -239,7 +239,11 @@ fn home_runs_no_handler_of_a_side() {
     );
     assert_eq!(
         in_side(vec![node("home", &[]), node("ad", &["ad"])]),
-        [node("home", &[]), node("side-7.ad", &["ad"])]
+        [
+            node("home", &[]),
+            node("side-7.ad", &["ad"]),
+            node("side-7.home", &[])
+        ]
     );
 }
 
