@@ -5,11 +5,12 @@ use cleave_protocol::api::endpoints;
 use cleave_protocol::api::experiments::Side;
 use cleave_protocol::api::handlers::HandlerStats;
 use cleave_protocol::api::side_figures::{SideFigures, SideFiguresQuery};
-use cleave_protocol::{HandlerName, Transport};
+use cleave_protocol::{HandlerName, NodeName, Transport};
 use http::Method;
 use serde_json::json;
 
 use super::TestLease;
+use super::sides::call;
 use crate::support::{Client, Home, Req, Visitor};
 
 const QUEUE: &str = "checkout.email";
@@ -36,6 +37,25 @@ impl TestLease<'_> {
         }
     }
 
+    /// Returns how often a payload of a request enters `side-N.home`. All other bytes are few in comparison.
+    fn crossings(&self, side: &Side, payload_bytes: usize, send: impl Fn()) -> usize {
+        const REQUESTS: usize = 10;
+        let received = || {
+            let mut nodes = self.figures(side).nodes.into_iter();
+            let home = nodes.find(|node| node.name == NodeName::home().in_side(side.id));
+            home.expect("every side has one").network_bytes_received
+        };
+
+        // The first request opens the connections.
+        send();
+        let before = received();
+        for _ in 0..REQUESTS {
+            self.renew();
+            send();
+        }
+        (received() - before) as usize / (REQUESTS * payload_bytes)
+    }
+
     fn order(&self, ingress: &Client) {
         self.renew();
         Visitor::new(ingress).buy_something();
@@ -51,6 +71,41 @@ fn calls(edges: &[Edge], caller: &str, callee: &str) -> (u64, u64) {
 
 fn stats(figures: &SideFigures, handler: &str) -> HandlerStats {
     figures.handlers[&HandlerName::parse(handler).expect("a name")]
+}
+
+#[test]
+fn every_side_crosses_its_socket_equally_often() {
+    const ID_BYTES: usize = 128;
+    const LINES: usize = 60;
+    let home = Home::shop().start();
+    for line in 0..LINES {
+        let item = json!({"product-id": format!("{line:0ID_BYTES$}"), "quantity": 1});
+        home.call(
+            "shop:cart/cart",
+            "add-item",
+            &json!({"user-id": "ann", "item": item}),
+        );
+    }
+    let payload = "x".repeat(LINES * ID_BYTES);
+
+    let lease = TestLease::begin(&home);
+    for placement in [
+        json!({"mode": "together"}),
+        json!({"mode": "groups", "groups": [["cart"]]}),
+        json!({"mode": "groups", "groups": [["frontend"]]}),
+    ] {
+        let side = lease.set_overlay(&json!({"placement": placement}));
+        let ingress = home.ingress.of_side(&side);
+        let from_state = lease.crossings(&side, payload.len(), || {
+            let cart = call(&home, &ingress, ("cart", "get-cart"), &json!(["ann"]));
+            assert!(cart.body.len() > payload.len(), "{}", cart.text());
+        });
+        let from_ingress = lease.crossings(&side, payload.len(), || {
+            let response = ingress.send(Req::new(Method::POST, "/nowhere").json(&json!(payload)));
+            assert!(response.status.is_client_error(), "{response:?}");
+        });
+        assert_eq!((from_state, from_ingress), (1, 1), "{placement}");
+    }
 }
 
 #[test]
