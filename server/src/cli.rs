@@ -44,6 +44,7 @@ mod progress_line;
 mod proto;
 mod queue;
 mod record;
+mod report_path;
 mod run;
 mod scale;
 mod schedule;

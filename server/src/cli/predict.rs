@@ -36,6 +36,7 @@ use super::load::{
 };
 use super::moment::parse_time;
 use super::output::{print, print_json_text, write_file};
+use super::report_path;
 use super::split::{Deployment, is_alone};
 
 /// Default age of the stored requests of handlers.
@@ -144,7 +145,7 @@ pub struct PredictArgs {
     details: bool,
 
     /// Also write the report as one HTML page
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = report_path::parser())]
     html: Option<PathBuf>,
 
     /// Run the placement beside the current one, and measure the error

@@ -28,6 +28,7 @@ use cleave_record::tracers::{self, Language};
 
 use super::error::{Error, failed};
 use super::output::eprint_line;
+use super::report_path;
 use super::run_multi_threaded;
 
 const OUTPUT_DEFAULT: &str = "cleave-recording";
@@ -75,7 +76,7 @@ pub struct RecordArgs {
     baseline: Option<PathBuf>,
 
     /// Write the file for --baseline
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = report_path::parser())]
     save_baseline: Option<PathBuf>,
 
     /// Folder of the recording; a new one with requests replaces the earlier one
@@ -87,7 +88,7 @@ pub struct RecordArgs {
     open: bool,
 
     /// Also write the report as one HTML page
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = report_path::parser())]
     html: Option<PathBuf>,
 
     /// Print the whole report, instead of one screen

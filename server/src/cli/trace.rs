@@ -33,6 +33,7 @@ use super::output::{
     Table, duration, eprint_footer, eprint_line, list, or_dash, print, print_json, print_json_line,
     stdout_closed, time,
 };
+use super::report_path;
 use super::{Remote, edge, handler, help};
 
 /// Default number of traces in a list.
@@ -97,7 +98,7 @@ enum TraceCommand {
         id: Selector,
 
         /// Write it to a file as OTLP JSON
-        #[arg(long, value_name = "FILE")]
+        #[arg(long, value_name = "FILE", value_parser = report_path::parser())]
         export: Option<PathBuf>,
 
         #[command(flatten)]
@@ -154,7 +155,7 @@ struct ListArgs {
     limit: Option<u32>,
 
     /// Write the result to a file as OTLP JSON, one trace per line
-    #[arg(long, value_name = "FILE", conflicts_with = "follow")]
+    #[arg(long, value_name = "FILE", value_parser = report_path::parser(), conflicts_with = "follow")]
     export: Option<PathBuf>,
 
     #[command(flatten)]

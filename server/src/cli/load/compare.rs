@@ -34,6 +34,7 @@ use crate::cli::client::Client;
 use crate::cli::error::{ApiError, Error, failed, usage};
 use crate::cli::help::short_help_has;
 use crate::cli::output::eprint_line;
+use crate::cli::report_path;
 use crate::cli::{client, deploy, finish};
 
 /// Default time limit for files. They usually get one request, which needs less time than a mix.
@@ -109,7 +110,7 @@ pub(crate) struct CompareArgs {
     baseline: Option<String>,
 
     /// Write the report as one HTML file
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = report_path::parser())]
     html: Option<PathBuf>,
 
     /// Print the report as JSON

@@ -13,6 +13,7 @@ use super::progress::ProgressFormat;
 use super::saving::SavingArgs;
 use crate::cli::error::Error;
 use crate::cli::output::{print, print_json_text, write_file};
+use crate::cli::report_path;
 
 /// What happens with the results of a run, also of a repeated one.
 #[derive(Debug, Default, Args)]
@@ -22,11 +23,11 @@ pub(super) struct OutputArgs {
     pub(super) details: bool,
 
     /// Print the report as JSON, or write it to a file
-    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "-")]
+    #[arg(long, value_name = "FILE", value_parser = report_path::parser(), num_args = 0..=1, default_missing_value = "-")]
     pub(super) json: Option<PathBuf>,
 
     /// Write the report as one HTML file
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = report_path::parser())]
     pub(super) html: Option<PathBuf>,
 
     /// Progress on standard error: `auto` is text on a terminal and only notices elsewhere, `text` a line for each second anywhere, `json` one object per line, `none` nothing
@@ -34,11 +35,11 @@ pub(super) struct OutputArgs {
     pub(super) progress: ProgressFormat,
 
     /// Write the checks as JUnit XML, which CI systems show as test results
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = report_path::parser())]
     pub(super) junit: Option<PathBuf>,
 
     /// Write the report as Markdown, for pull requests and job summaries
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = report_path::parser())]
     pub(super) markdown: Option<PathBuf>,
 
     #[command(flatten)]

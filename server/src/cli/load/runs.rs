@@ -15,6 +15,7 @@ use super::document_text;
 use super::saving::FolderArgs;
 use crate::cli::error::{Error, failed};
 use crate::cli::output::{Table, eprint_line, list, or_dash, print, print_json, print_json_text, write_file};
+use crate::cli::report_path;
 
 /// Commands for stored runs.
 #[derive(Debug, Subcommand)]
@@ -66,7 +67,7 @@ pub(super) struct ShowArgs {
     json: bool,
 
     /// Write the report as one HTML file
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = report_path::parser())]
     html: Option<PathBuf>,
 
     #[command(flatten)]
@@ -98,7 +99,7 @@ pub(super) struct DiffArgs {
     markdown: bool,
 
     /// Write the comparison as one HTML file
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["json", "markdown"])]
+    #[arg(long, value_name = "FILE", value_parser = report_path::parser(), conflicts_with_all = ["json", "markdown"])]
     html: Option<PathBuf>,
 
     #[command(flatten)]
