@@ -6,21 +6,20 @@ use std::path::PathBuf;
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
 
-/// The extensions of the files that commands read, and that no report has.
-const INPUT_EXTENSIONS: [&str; 6] = ["wasm", "toml", "csv", "har", "proto", "wit"];
+/// The ends of the names of inputs, databases and backups. No report has such a name.
+const OTHER_KINDS: [&str; 9] = [
+    ".wasm", ".toml", ".csv", ".har", ".proto", ".wit", ".db", ".tgz", ".tar.gz",
+];
 
 pub(super) fn parser() -> impl TypedValueParser<Value = PathBuf> {
-    PathBufValueParser::new().try_map(refuse_input)
+    PathBufValueParser::new().try_map(refuse_other_kind)
 }
 
-fn refuse_input(path: PathBuf) -> Result<PathBuf, String> {
-    let extension = path.extension().unwrap_or_default();
-    match INPUT_EXTENSIONS
-        .iter()
-        .find(|input| extension.eq_ignore_ascii_case(input))
-    {
-        Some(input) if path.is_file() => Err(format!(
-            "the report would replace this .{input} file; put the name of the report directly after the option"
+fn refuse_other_kind(path: PathBuf) -> Result<PathBuf, String> {
+    let name = path.to_string_lossy().to_lowercase();
+    match OTHER_KINDS.iter().find(|kind| name.ends_with(**kind)) {
+        Some(kind) if path.is_file() => Err(format!(
+            "the report would replace this {kind} file; put the name of the report directly after the option"
         )),
         _ => Ok(path),
     }
@@ -45,11 +44,13 @@ mod tests {
     }
 
     #[test]
-    fn no_report_replaces_an_input() {
+    fn no_report_replaces_a_file_of_another_kind() {
         let folder = tempfile::tempdir().unwrap();
         let cases = [
             ("app.wasm", false),
             ("Shop.TOML", false),
+            ("queue.db", false),
+            ("backup.tar.gz", false),
             ("report.html", true),
             ("summary", true),
         ];
