@@ -14,3 +14,4 @@ pub mod report;
 pub mod scale;
 pub mod shared_tables;
 pub mod threshold;
+pub mod verdict;

@@ -115,6 +115,15 @@ pub fn percent(share: f64) -> String {
     }
 }
 
+/// Formats the size of a share in whole percent: `47 %`, `<1 %`.
+pub fn whole_percent(share: f64) -> String {
+    if share > 0.0 && share < 0.005 {
+        "<1 %".to_owned()
+    } else {
+        format!("{:.0} %", share.abs() * 100.0)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

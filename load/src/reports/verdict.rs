@@ -1,0 +1,338 @@
+//! The rule that judges measured cuts, orders them, and says which one to make. Pure.
+//!
+//! `docs/reference/load.md` states it with the reason for each threshold. `gain` has the part that recordings use too.
+
+pub mod gain;
+
+use cleave_common::statistics::Difference;
+use cleave_protocol::HandlerName;
+use cleave_report::format::{duration_f64, list, noun, plural, whole_percent};
+use serde::{Deserialize, Serialize};
+
+use self::gain::{NoGain, SHARE_MIN, Shares};
+
+/// An operation may take longer by this share of its time, or by `ADDED_TIME_UNNOTICED_NS` if that is more.
+const ADDED_TIME_MAX: f64 = 0.5;
+const ADDED_TIME_UNNOTICED_NS: f64 = 10e6;
+/// Gain that each further handler of a cut must bring, so that noise does not choose between a cut and a part of it.
+const GAIN_PER_HANDLER: f64 = 0.02;
+
+/// What is known about one cut.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Evidence {
+    /// The handlers that move into one process.
+    pub handlers: Vec<HandlerName>,
+    /// The median time of each operation that uses the cut, by its name.
+    pub times: Vec<(String, Change)>,
+    /// The CPU time per request of all processes, with the mix of the scenario.
+    pub cpu_time: Option<Change>,
+    /// The share of these handlers in the CPU time of the monolith.
+    pub cpu_share: Option<f64>,
+    /// Share of the requests that call one of these handlers.
+    pub request_share: f64,
+    /// Share of the requests that succeed while its process is down. Without it, those that do not call it count.
+    pub surviving_share: Option<f64>,
+    /// Tables that handlers on both sides use.
+    pub shared_tables: Vec<String>,
+    /// Number of transactions in which both sides write.
+    pub shared_transactions: u64,
+    /// What forbids the cut, each as a clause: `12 % of the requests fail with it`.
+    pub obstacles: Vec<String>,
+}
+
+/// A time in the monolith, and what a cut adds to it.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Change {
+    pub base_ns: f64,
+    pub added_ns: f64,
+    /// Ends of the 95 % interval of the added time.
+    pub interval_ns: Option<(f64, f64)>,
+}
+
+/// The answer of a ranking.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Verdict {
+    pub decision: Decision,
+    /// The decision with its reason.
+    pub sentence: String,
+    /// All cuts, the best first.
+    pub cuts: Vec<Judgement>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Decision {
+    /// Make the first cut.
+    Split,
+    SplitNothing,
+    /// The measurements do not say whether the first cut is worth making.
+    #[default]
+    NotKnown,
+}
+
+/// What the rule says about one cut.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Judgement {
+    /// Its position in the input of [`judge`].
+    pub index: usize,
+    pub standing: Standing,
+    /// A clause about the cut: `it moves only 2 % of the CPU time`.
+    pub reason: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Standing {
+    Worthwhile,
+    NotKnown,
+    SharesData,
+    TooCostly,
+    NoGain,
+    Blocked,
+}
+
+/// Judges each cut, and orders them. The first one decides the verdict.
+pub fn judge(cuts: &[Evidence]) -> Verdict {
+    let judged = cuts.iter().enumerate().map(|(index, cut)| {
+        let (standing, reason) = cut.standing();
+        Judgement {
+            index,
+            standing,
+            reason,
+        }
+    });
+    let mut judged: Vec<Judgement> = judged.collect();
+    judged.sort_by(|a, b| {
+        let by_score = cuts[b.index].score().total_cmp(&cuts[a.index].score());
+        a.standing.tier().cmp(&b.standing.tier()).then(by_score)
+    });
+
+    let (decision, sentence) = match judged.first() {
+        Some(best) => conclusion(best, &cuts[best.index]),
+        None => (
+            Decision::SplitNothing,
+            "Split nothing: the requests call no handler that could move.".to_owned(),
+        ),
+    };
+    Verdict {
+        decision,
+        sentence,
+        cuts: judged,
+    }
+}
+
+fn conclusion(best: &Judgement, cut: &Evidence) -> (Decision, String) {
+    let handlers: Vec<&str> = cut.handlers.iter().map(HandlerName::as_str).collect();
+    let name = handlers.join("+");
+    let reason = &best.reason;
+    match best.standing {
+        Standing::Worthwhile => (Decision::Split, format!("Split off {name}: {reason}.")),
+        Standing::NotKnown => (
+            Decision::NotKnown,
+            format!("The best cut is not known: {name} comes first, but {reason}."),
+        ),
+        Standing::SharesData | Standing::TooCostly | Standing::NoGain | Standing::Blocked => (
+            Decision::SplitNothing,
+            format!("Split nothing: {name} comes closest, but {reason}."),
+        ),
+    }
+}
+
+impl Verdict {
+    /// Returns the index of the cut to make.
+    pub fn chosen(&self) -> Option<usize> {
+        let best = self.cuts.first()?;
+        (self.decision == Decision::Split).then_some(best.index)
+    }
+}
+
+impl Standing {
+    /// Returns its words in a table.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Worthwhile => "worth it",
+            Self::NotKnown => "not known",
+            Self::SharesData => "shares data",
+            Self::TooCostly => "too costly",
+            Self::NoGain => "no gain",
+            Self::Blocked => "blocked",
+        }
+    }
+
+    /// An undecided cut competes with the worthwhile ones, because it may be the best.
+    fn tier(self) -> u8 {
+        match self {
+            Self::Worthwhile | Self::NotKnown => 0,
+            Self::SharesData => 1,
+            Self::TooCostly => 2,
+            Self::NoGain => 3,
+            Self::Blocked => 4,
+        }
+    }
+}
+
+impl From<Difference> for Change {
+    fn from(difference: Difference) -> Self {
+        Self {
+            base_ns: difference.base,
+            added_ns: difference.other - difference.base,
+            interval_ns: difference.interval,
+        }
+    }
+}
+
+impl Change {
+    /// Says whether it adds more than a limit. `None` if the interval does not decide that.
+    fn exceeds(self, limit_ns: f64) -> Option<bool> {
+        let (low, high) = self.interval_ns?;
+        (low > limit_ns || high <= limit_ns).then_some(low > limit_ns)
+    }
+
+    /// A split saves no work, so less CPU time is noise.
+    fn added_share(self) -> f64 {
+        (self.added_ns / self.base_ns).max(0.0)
+    }
+
+    fn time_limit_ns(self) -> f64 {
+        (ADDED_TIME_MAX * self.base_ns).max(ADDED_TIME_UNNOTICED_NS)
+    }
+}
+
+impl Evidence {
+    fn shares(&self) -> Option<Shares> {
+        Some(Shares {
+            time: self.cpu_share?,
+            spared: self.surviving_share.unwrap_or(1.0 - self.request_share),
+        })
+    }
+
+    fn measured_cpu_time(&self) -> Option<Change> {
+        self.cpu_time.filter(|change| change.base_ns > 0.0)
+    }
+
+    /// Orders the cuts of one tier. A cut with an unknown share could have any gain.
+    fn score(&self) -> f64 {
+        let gain = self.shares().map_or(1.0, Shares::gain);
+        let cost = self.measured_cpu_time().map_or(0.0, Change::added_share);
+        gain - cost - GAIN_PER_HANDLER * self.handlers.len() as f64
+    }
+
+    /// Applies the first rule that fits. What is certain comes before what a longer run could change.
+    fn standing(&self) -> (Standing, String) {
+        if let Some(obstacle) = self.obstacles.first() {
+            return (Standing::Blocked, obstacle.clone());
+        }
+        let Some(shares) = self.shares() else {
+            return match self.shared_data() {
+                Some(data) => (Standing::SharesData, format!("it shares {data}")),
+                None => (
+                    Standing::NotKnown,
+                    "its share of the CPU time was not measured".to_owned(),
+                ),
+            };
+        };
+
+        let objections = [
+            (Standing::NoGain, why_no_gain(shares)),
+            (Standing::TooCostly, self.why_too_much_cpu_time(shares)),
+            (Standing::TooCostly, self.why_too_slow()),
+            (Standing::SharesData, self.why_entangled(shares)),
+            (Standing::NotKnown, self.why_undecided(shares)),
+        ];
+        objections
+            .into_iter()
+            .find_map(|(standing, reason)| Some((standing, reason?)))
+            .unwrap_or_else(|| (Standing::Worthwhile, self.why_worthwhile(shares)))
+    }
+
+    /// Says whether the added CPU time leaves too little of the gain.
+    fn uses_up_gain(&self, shares: Shares) -> Option<bool> {
+        let cpu_time = self.measured_cpu_time()?;
+        cpu_time.exceeds((shares.gain() - SHARE_MIN) * cpu_time.base_ns)
+    }
+
+    fn why_too_much_cpu_time(&self, shares: Shares) -> Option<String> {
+        let added = whole_percent(self.measured_cpu_time()?.added_share());
+        let moved = whole_percent(shares.time);
+        self.uses_up_gain(shares)?
+            .then(|| format!("it adds {added} to the CPU time to move {moved} of it"))
+    }
+
+    fn why_too_slow(&self) -> Option<String> {
+        let mut times = self.times.iter();
+        let (operation, time) = times.find(|(_, time)| time.exceeds(time.time_limit_ns()) == Some(true))?;
+        Some(format!(
+            "\"{operation}\" takes {} instead of {} with it",
+            duration_f64(time.base_ns + time.added_ns),
+            duration_f64(time.base_ns)
+        ))
+    }
+
+    fn why_entangled(&self, shares: Shares) -> Option<String> {
+        let data = self.shared_data()?;
+        let moved = whole_percent(shares.time);
+        Some(format!(
+            "it must stop sharing {data} before its {moved} of the CPU time can move"
+        ))
+    }
+
+    fn shared_data(&self) -> Option<String> {
+        let tables = match &self.shared_tables[..] {
+            [] => None,
+            few @ ([_] | [_, _]) => Some(format!(
+                "the {} {}",
+                noun(few.len() as u64, "table", "tables"),
+                list(few)
+            )),
+            many => Some(format!("{} tables", many.len())),
+        };
+        let transactions = (self.shared_transactions > 0)
+            .then(|| plural(self.shared_transactions, "transaction", "transactions"));
+
+        let data: Vec<String> = tables.into_iter().chain(transactions).collect();
+        (!data.is_empty()).then(|| list(&data))
+    }
+
+    fn why_undecided(&self, shares: Shares) -> Option<String> {
+        if self.uses_up_gain(shares).is_none() {
+            return Some(
+                "the run does not decide whether the CPU time that it adds uses up its gain".to_owned(),
+            );
+        }
+
+        // An operation that is too rare for an interval would keep every ranking open, so it must look slow.
+        let is_open = |time: &Change| match time.interval_ns {
+            Some(_) => time.exceeds(time.time_limit_ns()).is_none(),
+            None => time.added_ns > time.time_limit_ns(),
+        };
+        let (operation, _) = self.times.iter().find(|(_, time)| is_open(time))?;
+        Some(format!(
+            "the run does not decide whether it makes \"{operation}\" too slow"
+        ))
+    }
+
+    fn why_worthwhile(&self, shares: Shares) -> String {
+        let moved = whole_percent(shares.time);
+        let spared = whole_percent(shares.spared);
+        let benefit = match self.surviving_share {
+            _ if shares.spared < SHARE_MIN => "which can then be scaled alone".to_owned(),
+            Some(_) => format!("and {spared} of the requests survive its failure"),
+            None => format!("and {spared} of the requests do not need it"),
+        };
+        format!("it moves {moved} of the CPU time, {benefit}")
+    }
+}
+
+fn why_no_gain(shares: Shares) -> Option<String> {
+    let moved = whole_percent(shares.time);
+    Some(match shares.why_no_gain()? {
+        NoGain::MovesLittle => format!("it moves only {moved} of the CPU time"),
+        NoGain::MovesNearlyEverything => format!(
+            "it is nearly the whole application, with {moved} of the CPU time and {} of the requests",
+            whole_percent(1.0 - shares.spared)
+        ),
+        NoGain::ProtectsNothing => {
+            format!("nearly every request needs it, and it moves only {moved} of the CPU time")
+        }
+    })
+}
