@@ -9,6 +9,7 @@ pub mod faults;
 pub mod focus;
 pub mod peak;
 pub mod plan;
+pub mod ranking;
 pub mod rehearsal;
 pub mod report;
 pub mod scale;

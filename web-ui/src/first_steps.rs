@@ -94,7 +94,7 @@ impl Question {
         let listed = format::list(&Vec::from_iter(handlers.iter().map(HandlerName::as_str)));
         Self {
             test: LoadTestRequest {
-                split: handlers.clone(),
+                split: handlers.iter().cloned().map(Into::into).collect(),
                 ..LoadTestRequest::default()
             }
             .with_faults(),
@@ -162,7 +162,10 @@ mod tests {
 
         let question = Question::of_handlers(&["gateway", "pricing"].map(name), &all);
 
-        assert_eq!(question.test.split, ["pricing", "pricing-tax"].map(name));
+        assert_eq!(
+            question.test.split,
+            ["pricing", "pricing-tax"].map(|text| cleave_protocol::Cut::from(name(text)))
+        );
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use cleave_protocol::api::load_tests::{ComparedPlacement, DURATION_MAX_S, LoadTestRequest, RATE_MAX};
 use cleave_protocol::api::placement::{Mode, Placement};
-use cleave_protocol::{HandlerName, TransportOptions};
+use cleave_protocol::{Cut, HandlerName, TransportOptions};
 
 use self::subjects::{Field, FieldKind, Subject};
 use crate::headlines::sentence_case;
@@ -130,13 +130,15 @@ fn placement(text: &str, current: &Placement) -> Result<ComparedPlacement, Strin
 }
 
 /// Parses one or more names of handlers.
-fn handlers(text: &str) -> Result<Vec<HandlerName>, String> {
+fn handlers(text: &str) -> Result<Vec<Cut>, String> {
     let names: Vec<&str> = text.split([',', ' ']).filter(|name| !name.is_empty()).collect();
     if names.is_empty() {
         return Err("Enter the name of a handler.".to_owned());
     }
-    let parse =
-        |name| HandlerName::parse(name).map_err(|error| format!("{}.", sentence_case(&error.to_string())));
+    let parse = |name: &str| {
+        name.parse::<Cut>()
+            .map_err(|error| format!("{}.", sentence_case(&error.to_string())))
+    };
     names.into_iter().map(parse).collect()
 }
 

@@ -220,7 +220,8 @@ async fn add_benefits(
         Some(Measurement::Comparison(plan)) => plan.faults.as_deref().cloned(),
         _ => None,
     };
-    let plan = repeated.unwrap_or_else(|| choice.after_costs(&experiment.sides.split, setting, report));
+    let plan =
+        repeated.unwrap_or_else(|| choice.after_costs(&experiment.sides.split_handlers(), setting, report));
 
     for answer in report.latency_answers() {
         (lease.sink)(&Event::Notice(answer));
@@ -301,8 +302,8 @@ async fn compare_costs(experiment: &Experiment, setting: &Setting, lease: &Lease
     };
     if sides.has_focus() {
         // Replicas of a monolith move all handlers, but the question is still about the split ones.
-        let named = if sides.named.is_empty() { &sides.split[..] } else { &[] };
-        compare.focus_on_moved_handlers(named, lease).await?;
+        let named = if sides.named.is_empty() { sides.split_handlers() } else { Vec::new() };
+        compare.focus_on_moved_handlers(&named, lease).await?;
     }
 
     // A start page often calls nobody, and then shows only the way from the ingress.

@@ -10,8 +10,8 @@ pub mod values;
 use std::path::PathBuf;
 
 use cleave_load_model::schedule::Arrivals;
-use cleave_protocol::HandlerName;
 use cleave_protocol::transport::Delay;
+use cleave_protocol::{Cut, HandlerName};
 use serde::{Deserialize, Serialize};
 
 pub use self::check::check_sides;
@@ -77,8 +77,10 @@ pub struct LoadChoice {
 pub struct SideChoice {
     /// Placements, the base first.
     pub named: Vec<Side>,
-    /// Handlers that get processes of their own on one more side.
-    pub split: Vec<HandlerName>,
+    /// Cuts that get processes of their own on one more side. In a ranking, each is a candidate with a side of its own.
+    pub split: Vec<Cut>,
+    /// True if traces choose cuts, each of which is compared with the monolith.
+    pub rank: bool,
     /// True if the time is spent on the operations that use a moved handler, also without `split`.
     pub focus: bool,
     /// Delay of each packet between handlers, on all sides.
@@ -134,14 +136,19 @@ impl RequestChoice {
 }
 
 impl SideChoice {
+    /// Returns the handlers of the cuts that the user has named.
+    pub fn split_handlers(&self) -> Vec<HandlerName> {
+        Cut::handlers_of(&self.split)
+    }
+
     /// Returns true if the user has chosen placements.
     pub fn are_named(&self) -> bool {
-        !self.named.is_empty() || !self.split.is_empty()
+        !self.named.is_empty() || !self.split.is_empty() || self.rank
     }
 
     /// Returns true if a comparison spends its time on the operations that use a moved handler.
     pub fn has_focus(&self) -> bool {
-        self.focus || !self.split.is_empty()
+        self.focus || !self.split.is_empty() || self.rank
     }
 }
 

@@ -49,6 +49,7 @@ use crate::reports::faults::FaultReport;
 use crate::reports::focus::Focus;
 use crate::reports::peak::PeakReport;
 use crate::reports::plan::{Measurement, RunPlan};
+use crate::reports::ranking::Ranking;
 use crate::reports::report::levels::Level;
 use crate::reports::scale::ScaleReport;
 use crate::statistics::bottleneck::Generator;
@@ -120,6 +121,9 @@ pub struct Report {
     /// What the sides bring when a handler fails, if faults were injected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resilience: Option<FaultReport>,
+    /// What each of several cuts costs and brings, if they were ranked. Their sides are the placements.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ranking: Option<Box<Ranking>>,
     /// What replicas bring, if closed loops measured that. Its variants are the placements.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scale: Option<Box<ScaleReport>>,

@@ -41,7 +41,7 @@ pub struct Evidence {
 }
 
 /// A time in the monolith, and what a cut adds to it.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Change {
     pub base_ns: f64,
     pub added_ns: f64,

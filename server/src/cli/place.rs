@@ -6,7 +6,7 @@ use clap::Args;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::placement::{Placement, PlacementStatus};
 use cleave_protocol::transport::{Bandwidth, Delay, Loss};
-use cleave_protocol::{HandlerName, TransportOptions, TransportSetting};
+use cleave_protocol::{Cut, TransportOptions, TransportSetting};
 
 use super::error::Error;
 use super::output::eprint_line;
@@ -44,9 +44,9 @@ pub(super) struct PlaceArgs {
     #[arg(value_name = "together|apart|FILE")]
     placement: Option<String>,
 
-    /// Handlers that get a process of their own; the others stay as they are, or as the new placement has them
+    /// Handlers that get a process of their own; A+B share one. The others stay as they are, or as the new placement has them
     #[arg(long, value_name = "HANDLER,…", value_delimiter = ',')]
-    split: Vec<HandlerName>,
+    split: Vec<Cut>,
 
     /// Transport of calls
     #[arg(long, value_name = "TRANSPORT", value_parser = one_of(TransportSetting::ALL, TransportSetting::as_str))]

@@ -376,7 +376,7 @@ fn places(args: &PredictArgs, deployment: &Deployment) -> Result<(Places, Places
             .map(|nodes| Places { placement, nodes })
     };
     let current = places(current).map_err(Error::failed)?;
-    let target = deployment.split(requested, &split)?;
+    let target = deployment.split(requested, &Vec::from_iter(split.iter().cloned().map(Into::into)))?;
     if let Some(alone) = alone {
         return Err(usage!("`{alone}` already has a process of its own"));
     }

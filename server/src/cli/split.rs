@@ -6,7 +6,7 @@ use cleave_placement::plan::{CHILDREN_MAX, members, plan};
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::placement::{Mode, Placement};
-use cleave_protocol::{HandlerName, InvalidInput, NodeName};
+use cleave_protocol::{Cut, HandlerName, InvalidInput, NodeName, invalid};
 
 use super::client::Client;
 use super::error::Error;
@@ -81,7 +81,7 @@ impl Deployment {
         let mut nodes = self.nodes(&placement)?;
         if let Some(unknown) = handlers.iter().find(|handler| !nodes.contains_key(*handler)) {
             // The plan has the message with the most similar name.
-            self.nodes(&split(Placement::default(), std::slice::from_ref(unknown)))?;
+            self.nodes(&split(Placement::default(), &[unknown.clone().into()]))?;
         }
         let home = NodeName::home();
         let current = handlers.iter().filter_map(|handler| nodes.get(handler));
@@ -98,8 +98,9 @@ impl Deployment {
         })
     }
 
-    /// Returns the placement with which the split of these handlers is compared.
-    pub(super) fn without_split(&self, handlers: &[HandlerName]) -> Result<Placement, InvalidInput> {
+    /// Returns the placement with which the split of these cuts is compared.
+    pub(super) fn without_split(&self, cuts: &[Cut]) -> Result<Placement, InvalidInput> {
+        let handlers = Cut::handlers_of(cuts);
         let mut placement = self.placement.clone();
         let nodes = self.nodes(&placement)?;
         // Groups that leave nobody else at home are a complete split too.
@@ -111,22 +112,50 @@ impl Deployment {
         if !handlers.iter().any(has_company) {
             placement.groups.clear();
         }
-        Ok(merge(placement, handlers))
+        Ok(merge(placement, cuts))
     }
 
-    /// Gives each of these handlers a process of its own. Fails if one is unknown or cannot be split off.
-    pub(super) fn split(
-        &self,
-        placement: Placement,
-        handlers: &[HandlerName],
-    ) -> Result<Placement, InvalidInput> {
-        let split = split(placement.clone(), handlers);
+    /// Gives each of these cuts a process of its own. Fails if a handler is unknown or cannot be split off.
+    pub(super) fn split(&self, placement: Placement, cuts: &[Cut]) -> Result<Placement, InvalidInput> {
+        check_disjoint(cuts)?;
         // Only the names in groups are checked.
-        if placement.mode == Mode::Apart && !handlers.is_empty() {
-            self.nodes(&self::split(Placement::default(), handlers))?;
+        if placement.mode == Mode::Apart && !cuts.is_empty() {
+            self.nodes(&split(Placement::default(), cuts))?;
         }
+
+        let split = if placement.mode == Mode::Apart && cuts.iter().any(|cut| cut.handlers().len() > 1) {
+            // Only groups can join handlers, so each other handler needs one to stay apart.
+            let groups = self.handlers.iter().map(|handler| vec![handler.name.clone()]);
+            let spelled_out = Placement {
+                mode: Mode::Groups,
+                groups: groups.collect(),
+                ..placement
+            };
+            split(spelled_out, cuts)
+        } else {
+            split(placement, cuts)
+        };
         self.nodes(&split).map(|_| split)
     }
+}
+
+/// Fails if a handler would run in two processes.
+fn check_disjoint(cuts: &[Cut]) -> Result<(), InvalidInput> {
+    for (index, cut) in cuts.iter().enumerate() {
+        for earlier in cuts[..index].iter().filter(|earlier| *earlier != cut) {
+            if let Some(handler) = cut.handlers().iter().find(|handler| earlier.contains(handler)) {
+                return Err(invalid!(
+                    "--split has `{handler}` in `{earlier}` and in `{cut}`, but it runs in one process; name it once"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns true if a group has exactly the handlers of a cut.
+fn is_cut(group: &[HandlerName], cut: &Cut) -> bool {
+    Cut::new(group.iter().cloned()).as_ref() == Some(cut)
 }
 
 /// Returns true if a handler has a process of its own.
@@ -141,25 +170,31 @@ pub(super) fn is_alone(placement: &Placement, handler: &HandlerName) -> bool {
     }
 }
 
-/// Returns the placement without the split of these handlers: those with a process of their own move home. If every
+/// Returns the placement without the split of these cuts: those with a process of their own move home. If every
 /// handler has one, all do, because a handler that is alone at home would still be split off.
-fn merge(mut placement: Placement, handlers: &[HandlerName]) -> Placement {
+fn merge(mut placement: Placement, cuts: &[Cut]) -> Placement {
     if placement.mode != Mode::Groups {
         placement.groups.clear();
     }
     placement
         .groups
-        .retain(|group| !matches!(group.as_slice(), [only] if handlers.contains(only)));
+        .retain(|group| !cuts.iter().any(|cut| is_cut(group, cut)));
     if placement.groups.is_empty() {
         placement.mode = Mode::Together;
     }
     placement
 }
 
-fn split(placement: Placement, handlers: &[HandlerName]) -> Placement {
-    if handlers.iter().all(|handler| is_alone(&placement, handler)) {
+fn split(placement: Placement, cuts: &[Cut]) -> Placement {
+    let is_made = |cut: &Cut| match cut.handlers() {
+        [only] => is_alone(&placement, only),
+        _ => placement.mode == Mode::Groups && placement.groups.iter().any(|group| is_cut(group, cut)),
+    };
+    if cuts.iter().all(is_made) {
         return placement;
     }
+
+    let handlers = Cut::handlers_of(cuts);
     let mut groups = match placement.mode {
         Mode::Groups => placement.groups.clone(),
         Mode::Together | Mode::Apart => Vec::new(),
@@ -168,8 +203,8 @@ fn split(placement: Placement, handlers: &[HandlerName]) -> Placement {
         group.retain(|name| !handlers.contains(name));
     }
     groups.retain(|group| !group.is_empty());
-    for handler in handlers {
-        let group = vec![handler.clone()];
+    for cut in cuts {
+        let group = cut.handlers().to_vec();
         if !groups.contains(&group) {
             groups.push(group);
         }
@@ -183,9 +218,12 @@ fn split(placement: Placement, handlers: &[HandlerName]) -> Placement {
 
 #[cfg(test)]
 mod tests {
+    use std::fmt::Debug;
+    use std::str::FromStr;
+
     use super::*;
 
-    fn names(names: &[&str]) -> Vec<HandlerName> {
+    fn names<T: FromStr<Err: Debug>>(names: &[&str]) -> Vec<T> {
         names.iter().map(|name| name.parse().unwrap()).collect()
     }
 
@@ -205,6 +243,21 @@ mod tests {
         let cart = split(pair.clone(), &names(&["cart"]));
         assert_eq!(cart, groups(&[&["checkout"], &["ad"], &["cart"]]));
         assert_eq!(split(pair.clone(), &names(&["ad"])), pair);
+    }
+
+    #[test]
+    fn handlers_of_a_cut_share_a_process() {
+        let cuts = names(&["checkout+cart", "ad"]);
+        let placed = split(groups(&[&["cart", "email"]]), &cuts);
+        assert_eq!(placed, groups(&[&["email"], &["cart", "checkout"], &["ad"]]));
+        assert_eq!(merge(placed, &cuts), groups(&[&["email"]]));
+
+        assert_eq!(check_disjoint(&names(&["ad+cart", "cart+ad"])), Ok(()));
+        let error = check_disjoint(&names(&["ad+cart", "cart"])).unwrap_err();
+        assert!(
+            error.reason.contains("`cart` in `ad+cart` and in `cart`"),
+            "{error}"
+        );
     }
 
     #[test]

@@ -10,6 +10,7 @@ pub mod api;
 pub mod builtin;
 pub mod canary;
 pub mod control;
+mod cut;
 pub mod edge;
 pub mod encoding_layout;
 mod enum_names;
@@ -37,6 +38,7 @@ pub mod transport;
 pub mod url;
 pub mod value;
 
+pub use cut::Cut;
 pub use edge::EdgeName;
 pub use edge::pattern::{EdgePattern, KnownEdge, edge_ends};
 pub use error::{CallError, ErrorCode};

@@ -13,8 +13,8 @@ use cleave_load::reports::faults::FaultKind;
 use cleave_load::statistics::knee::Slo;
 use cleave_load_generator::recorder::nanos;
 use cleave_load_model::schedule::Arrivals;
-use cleave_protocol::HandlerName;
 use cleave_protocol::transport::Delay;
+use cleave_protocol::{Cut, HandlerName};
 
 use super::arg_values::side;
 use super::checks::CheckArgs;
@@ -130,10 +130,16 @@ pub struct LoadArgs {
 
     /// Measure what a process of its own costs a handler.
     ///
-    /// Each of these handlers gets one, and each operation that uses one is measured. With --compare, this adds its
-    /// first placement with that change
+    /// Each of these handlers gets one, and each operation that uses one is measured. Handlers that are joined by `+`
+    /// share theirs. With --compare, this adds its first placement with that change
     #[arg(long, value_name = "HANDLER,…", value_delimiter = ',')]
-    split: Vec<HandlerName>,
+    split: Vec<Cut>,
+
+    /// Find the best place to split.
+    ///
+    /// Traces choose up to eight cuts, and each is compared with the monolith. --split adds cuts of your own
+    #[arg(long)]
+    rank: bool,
 
     /// With --compare: spend the time on the operations that use a moved handler, as --split does
     #[arg(long, requires = "compare")]
@@ -238,7 +244,9 @@ enum Spacing {
 /// Puts an option below its heading in the help.
 fn with_heading(arg: Arg) -> Arg {
     match arg.get_long().unwrap_or_default() {
-        "split" | "compare" | "scale" | "verify" | "faults" | "peak" => arg.help_heading("Experiments"),
+        "split" | "rank" | "compare" | "scale" | "verify" | "faults" | "peak" => {
+            arg.help_heading("Experiments")
+        }
         "delay" | "focus" | "find-knee" | "slo" | "visits" | "fault-handlers" | "operations"
         | "compare-policies" => arg.help_heading("Settings of experiments"),
         "threshold" | "baseline" | "tolerance" | "details" | "json" | "html" | "junit" | "markdown"
@@ -276,6 +284,7 @@ impl LoadArgs {
                 // They exclude each other.
                 named: [self.compare, self.verify].concat(),
                 split: self.split,
+                rank: self.rank,
                 focus: self.focus,
                 delay: self.delay,
                 replicas: self.scale,

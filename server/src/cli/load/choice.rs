@@ -72,7 +72,7 @@ impl Execution {
             _ if self.is_demo() => Ok(Requests::of_demo()),
             Some(file) => Ok(Requests::of_project(file)?),
             None => {
-                let split = &self.experiment.sides.split;
+                let split = &self.experiment.sides.split_handlers();
                 Requests::of_application(&self.target_arg(), &self.server, split, self.reach()).await
             }
         };
@@ -154,7 +154,7 @@ impl Execution {
         }
 
         if self.output.progress.is_json() {
-            let hint = proposals::prefix_hint(&server, &self.experiment.sides.split).await;
+            let hint = proposals::prefix_hint(&server, &self.experiment.sides.split_handlers()).await;
             return hint.map_or_else(
                 || Error::Scenario(error.to_string()),
                 |hint| Error::Scenario(format!("{error}. {hint}")),
@@ -164,8 +164,8 @@ impl Execution {
         let path = self.experiment.requests.path.as_ref();
         let named = self.call().ok().flatten().or_else(|| path?.parse().ok());
         let failed = named.filter(|line| !is_missed || matches!(line, RequestLine::Call { .. }));
-        let remedy =
-            proposals::remedy(&server, &self.experiment.sides.split, is_named, failed.as_ref()).await;
+        let split = self.experiment.sides.split_handlers();
+        let remedy = proposals::remedy(&server, &split, is_named, failed.as_ref()).await;
         Error::Scenario(format!("{error}{remedy}"))
     }
 }

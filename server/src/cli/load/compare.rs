@@ -15,12 +15,12 @@ use cleave_load::reports::experiment::{
 };
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::recorder::nanos;
-use cleave_protocol::HandlerName;
 use cleave_protocol::api::composition::DeployQuery;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::{HandlerState, NextStep, NextStepKind};
 use cleave_protocol::api::placement::Mode;
 use cleave_protocol::transport::Delay;
+use cleave_protocol::{Cut, HandlerName};
 use cleave_report::format::list;
 use cleave_runtime::artifact::PLAIN_FUNCTIONS;
 
@@ -43,7 +43,7 @@ const FILES_DURATION: Duration = Duration::from_secs(20);
 /// Arguments of `cleave compare`.
 #[derive(Debug, Args)]
 #[command(
-    mut_args(short_help_has("target call split faults html")),
+    mut_args(short_help_has("target call rank split faults html")),
     after_help = "\
 Files run in a temporary node, with ./cleave.toml if that exists. It reaches no other host unless --allow names it. A
 composed file is taken apart. Concurrent requests first check that the split changes no answer; if it does, the exit code
@@ -57,6 +57,7 @@ EXAMPLES:
   cleave compare web.wasm prices.wasm --target '/quote?items=3'
   cleave compare billing.wasm tax.wasm --call billing total '[3]'
   cleave compare app.wasm --target /cart         the parts of a composed file
+  cleave compare --rank                          where to split, and why
   cleave compare --split checkout --faults       what one process costs and brings
   cleave compare *.wasm --name before            keep the run; then change the code
   cleave compare *.wasm --baseline before        see what the change has brought"
@@ -81,9 +82,13 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "WHAT,…", value_delimiter = ',', requires = "files")]
     allow: Vec<Allowed>,
 
-    /// Split off only these handlers [default: all, also entry points]
+    /// Find the best place to split: measure up to eight cuts, and those of --split
+    #[arg(long)]
+    rank: bool,
+
+    /// Split off only these handlers; A+B share a process [default: all, also entry points]
     #[arg(long, value_name = "HANDLER,…", value_delimiter = ',')]
-    split: Vec<HandlerName>,
+    split: Vec<Cut>,
 
     /// Also measure what the split brings when a handler fails
     #[arg(long)]
@@ -172,7 +177,7 @@ async fn compare_files(files: &[PathBuf], allow: &[Allowed], load: Execution) ->
         "Compiling {} for a temporary node.",
         list(&names)
     )));
-    if load.experiment.sides.split.is_empty() {
+    if load.experiment.sides.split.is_empty() && !load.experiment.sides.rank {
         let notice = "All handlers are split off, also entry points; --split names fewer.";
         load.sink()(&Event::Notice(notice.to_owned()));
     }
@@ -223,13 +228,8 @@ async fn measure_on(
 
     // No other command can list the handlers of a temporary node.
     let names = Vec::from_iter(handlers.iter().map(|handler| &handler.name));
-    if let Some(unknown) = load
-        .experiment
-        .sides
-        .split
-        .iter()
-        .find(|name| !names.contains(name))
-    {
+    let split = load.experiment.sides.split_handlers();
+    if let Some(unknown) = split.iter().find(|name| !names.contains(name)) {
         return Err(usage!(
             "no handler is called `{unknown}`; --split takes {}",
             list(&names)
@@ -387,6 +387,7 @@ impl CompareArgs {
             },
             sides: SideChoice {
                 split: self.split,
+                rank: self.rank,
                 delay: self.delay,
                 ..SideChoice::default()
             },
@@ -397,7 +398,7 @@ impl CompareArgs {
                 ..Checks::default()
             },
         };
-        if experiment.sides.split.is_empty() && !has_compared_baseline(&experiment, &output) {
+        if !experiment.sides.are_named() && !has_compared_baseline(&experiment, &output) {
             experiment.sides.named = [Mode::Together, Mode::Apart].map(Side::of_mode).into();
             experiment.sides.focus = true;
         }

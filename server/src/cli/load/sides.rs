@@ -4,7 +4,7 @@ use cleave_load::node::api::Api;
 use cleave_load::node::side::Side;
 use cleave_load::node::side::requested_placement;
 use cleave_load::reports::experiment::{SideChoice, check_sides};
-use cleave_protocol::HandlerName;
+use cleave_protocol::Cut;
 use cleave_protocol::api::load_tests::ComparedPlacement;
 use cleave_protocol::api::placement::Mode;
 
@@ -67,7 +67,7 @@ fn together_and_apart(deployment: &Deployment) -> Vec<Side> {
 
 /// Returns the given placements, and the first of them with the split. Without any, the first is the current one without
 /// that split.
-fn with_split(deployment: &Deployment, given: &[Side], split: &[HandlerName]) -> Result<Vec<Side>, Error> {
+fn with_split(deployment: &Deployment, given: &[Side], split: &[Cut]) -> Result<Vec<Side>, Error> {
     let base = match given.first() {
         Some(first) => first.placement.clone(),
         None => deployment.without_split(split)?,

@@ -59,7 +59,10 @@ pub(super) fn task(
 }
 
 fn has_load_or_placements(request: &LoadTestRequest) -> bool {
-    request.rate_per_s.is_some() || request.duration_s.is_some() || !request.compare.is_empty()
+    request.rate_per_s.is_some()
+        || request.duration_s.is_some()
+        || !request.compare.is_empty()
+        || request.rank
 }
 
 fn prediction(request: &LoadTestRequest, options: &mut MoreOptions) -> Result<Prediction, InvalidInput> {
@@ -103,6 +106,7 @@ fn experiment(
         sides: SideChoice {
             named: request.compare.iter().map(side).collect(),
             split: request.split.clone(),
+            rank: request.rank,
             focus: request.focus,
             delay: options.value("delay", Delay::from_str)?,
             replicas: options.value("scale", values::replicas)?,

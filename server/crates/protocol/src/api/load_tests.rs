@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::estimate::LoadEstimate;
 use super::placement::{Mode, Placement};
+use crate::cut::Cut;
 use crate::format::shell_word;
 use crate::name::HandlerName;
 use crate::trace::TraceId;
@@ -71,9 +72,12 @@ pub struct LoadTestRequest {
     /// With `compare`: spend the time on the operations that use a handler that the placements run in different places.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub focus: bool,
-    /// Handlers whose split is measured, instead of `compare`.
+    /// Cuts whose split is measured, instead of `compare`. With `rank`, they are ranked too.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub split: Vec<HandlerName>,
+    pub split: Vec<Cut>,
+    /// Find the best cut, as `cleave compare --rank` does.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub rank: bool,
     /// Requests per second, at most [`RATE_MAX`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_per_s: Option<f64>,
@@ -497,7 +501,8 @@ impl LoadTestRequest {
             options.push(format!("--{option}={}", sides.join(",")));
         }
         options.extend(self.focus.then(|| "--focus".to_owned()));
-        options.extend(self.split.iter().map(|handler| format!("--split={handler}")));
+        options.extend(self.rank.then(|| "--rank".to_owned()));
+        options.extend(self.split.iter().map(|cut| format!("--split={cut}")));
         options.extend(self.rate_per_s.map(|rate| format!("--rate={rate}")));
         options.extend(self.duration_s.map(|seconds| format!("--duration={seconds}s")));
         options.extend(
