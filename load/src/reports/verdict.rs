@@ -3,10 +3,12 @@
 //! `docs/reference/load.md` states it with the reason for each threshold. `gain` has the part that recordings use too.
 
 pub mod gain;
+#[cfg(test)]
+mod tests;
 
 use cleave_common::statistics::Difference;
 use cleave_protocol::HandlerName;
-use cleave_report::format::{duration_f64, list, noun, plural, whole_percent};
+use cleave_report::format::{capitalized, duration_f64, list, noun, plural, whole_percent};
 use serde::{Deserialize, Serialize};
 
 use self::gain::{NoGain, SHARE_MIN, Shares};
@@ -26,7 +28,7 @@ pub struct Evidence {
     pub times: Vec<(String, Change)>,
     /// The CPU time per request of all processes, with the mix of the scenario.
     pub cpu_time: Option<Change>,
-    /// The share of these handlers in the CPU time of the monolith.
+    /// The share of these handlers in the CPU time of the application.
     pub cpu_share: Option<f64>,
     /// Share of the requests that call one of these handlers.
     pub request_share: f64,
@@ -53,8 +55,10 @@ pub struct Change {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Verdict {
     pub decision: Decision,
-    /// The decision with its reason.
-    pub sentence: String,
+    /// The decision as a sentence: `Split off reports.`
+    pub title: String,
+    /// Its reason as a sentence.
+    pub reason: String,
     /// All cuts, the best first.
     pub cuts: Vec<Judgement>,
 }
@@ -107,38 +111,52 @@ pub fn judge(cuts: &[Evidence]) -> Verdict {
         a.standing.tier().cmp(&b.standing.tier()).then(by_score)
     });
 
-    let (decision, sentence) = match judged.first() {
-        Some(best) => conclusion(best, &cuts[best.index]),
-        None => (
-            Decision::SplitNothing,
-            "Split nothing: the requests call no handler that could move.".to_owned(),
-        ),
-    };
+    let (decision, title, reason) = conclusion(judged.first(), cuts);
     Verdict {
         decision,
-        sentence,
+        title,
+        reason,
         cuts: judged,
     }
 }
 
-fn conclusion(best: &Judgement, cut: &Evidence) -> (Decision, String) {
-    let handlers: Vec<&str> = cut.handlers.iter().map(HandlerName::as_str).collect();
+/// Returns the decision, its title and its reason.
+fn conclusion(best: Option<&Judgement>, cuts: &[Evidence]) -> (Decision, String, String) {
+    let nothing = |reason| (Decision::SplitNothing, "Split nothing.".to_owned(), reason);
+    let Some(best) = best else {
+        return nothing("The requests call no handler that could move.".to_owned());
+    };
+
+    let handlers: Vec<&str> = cuts[best.index]
+        .handlers
+        .iter()
+        .map(HandlerName::as_str)
+        .collect();
     let name = handlers.join("+");
     let reason = &best.reason;
     match best.standing {
-        Standing::Worthwhile => (Decision::Split, format!("Split off {name}: {reason}.")),
+        Standing::Worthwhile => (
+            Decision::Split,
+            format!("Split off {name}."),
+            format!("{}.", capitalized(reason)),
+        ),
         Standing::NotKnown => (
             Decision::NotKnown,
-            format!("The best cut is not known: {name} comes first, but {reason}."),
+            "The best cut is not known.".to_owned(),
+            format!("It may be {name}, but {reason}."),
         ),
-        Standing::SharesData | Standing::TooCostly | Standing::NoGain | Standing::Blocked => (
-            Decision::SplitNothing,
-            format!("Split nothing: {name} comes closest, but {reason}."),
-        ),
+        Standing::SharesData | Standing::TooCostly | Standing::NoGain | Standing::Blocked => {
+            nothing(format!("The closest cut is {name}, but {reason}."))
+        }
     }
 }
 
 impl Verdict {
+    /// Returns the decision with its reason.
+    pub fn sentence(&self) -> String {
+        format!("{} {}", self.title, self.reason)
+    }
+
     /// Returns the index of the cut to make.
     pub fn chosen(&self) -> Option<usize> {
         let best = self.cuts.first()?;
