@@ -39,6 +39,8 @@ pub struct Document {
     pub bars: Vec<BarGroup>,
     /// The rest of the answer, the most important sentence first.
     pub summary: Vec<String>,
+    /// What the reader should change in any case. It follows the summary, and one screen always has it.
+    pub advice: Option<String>,
     /// How the result was measured, in one line.
     pub details: String,
     /// Kind of build of the Cleave that was measured.
@@ -65,7 +67,11 @@ pub struct Section {
     pub paragraphs: Vec<String>,
     /// Its chart, which only HTML shows.
     pub chart: Option<Chart>,
+    /// Its maps of processes, which only HTML and Markdown show.
+    pub maps: Vec<SidePicture>,
     pub table: Option<Table>,
+    /// True for a part that the summary stands for on one screen. Other formats show it unfolded.
+    pub is_off_screen: bool,
     /// True for a part that few readers need. One screen leaves it out, and HTML and Markdown fold it.
     pub is_detail: bool,
 }
@@ -188,6 +194,15 @@ impl Section {
     pub fn into_detail(self) -> Self {
         Self {
             is_detail: true,
+            ..self
+        }
+    }
+
+    /// Makes this a part that one screen leaves out, but that no other format folds.
+    #[must_use]
+    pub fn off_screen(self) -> Self {
+        Self {
+            is_off_screen: true,
             ..self
         }
     }

@@ -3,7 +3,7 @@
 //! It has the names of handlers and functions, but no paths and statements, which can have the data of users.
 
 use cleave_protocol::api::traces::TraceDetail;
-use cleave_protocol::{SpanKind, Transport, http_call};
+use cleave_protocol::{Span, SpanKind, Transport, http_call};
 use serde::{Deserialize, Serialize};
 
 /// Most calls of a waterfall.
@@ -36,7 +36,6 @@ pub struct WaterfallCall {
 
 impl Waterfall {
     pub fn new(trace: &TraceDetail) -> Self {
-        let http_name = http_call::shared_function().to_string();
         let mut calls = Vec::new();
         // The depths in the trace of the calls around the current span.
         let mut around: Vec<u32> = Vec::new();
@@ -47,10 +46,9 @@ impl Waterfall {
                 continue;
             };
 
-            let is_function = !callee.is_external() && *span.name != *http_name && !span.name.contains(' ');
             calls.push(WaterfallCall {
-                name: match span.name.rsplit_once('.').filter(|_| is_function) {
-                    Some((_, function)) => format!("{callee} {function}"),
+                name: match called_function(span) {
+                    Some(function) => format!("{callee} {function}"),
                     None => callee.to_string(),
                 },
                 depth: around.len(),
@@ -68,4 +66,13 @@ impl Waterfall {
             omitted,
         }
     }
+}
+
+/// Returns the function that a client span calls, without its interface. An HTTP request or a statement has none.
+pub fn called_function(span: &Span) -> Option<&str> {
+    let is_function = !span.peer.as_ref()?.is_external()
+        && *span.name != *http_call::shared_function().to_string()
+        && !span.name.contains(' ');
+    let (_, function) = span.name.rsplit_once('.')?;
+    is_function.then_some(function)
 }

@@ -9,7 +9,9 @@ use super::Table;
 use crate::format::{self, truncated};
 
 /// Range of the width of the longest bar in a terminal.
-const BAR_WIDTH: (usize, usize) = (4, 30);
+const BAR_WIDTH: (usize, usize) = (8, 30);
+/// Width that the longest bar keeps beside the label of its group.
+const BAR_WIDTH_BESIDE_GROUP: usize = 16;
 /// Number of colours for edges in the style sheet.
 const COLOURS: usize = 6;
 
@@ -66,8 +68,8 @@ pub(super) fn lines(groups: &[BarGroup], width: usize) -> Vec<Vec<String>> {
     let room_of_labels = room.saturating_sub(BAR_WIDTH.0);
     let label_width = widest(all(groups).map(|bar| &bar.label).collect()).min(room_of_labels);
     let group_width = widest(groups.iter().map(|group| &group.label).collect());
-    // Each group gets a line for its label, rather than a label that is cut.
-    let has_headings = group_width + label_width > room_of_labels;
+    // Each group gets a line for its label, rather than a label that is cut or bars that are too short to compare.
+    let has_headings = group_width + label_width + BAR_WIDTH_BESIDE_GROUP > room;
     let group_width = if has_headings { 0 } else { group_width };
     let bar_width = (room - group_width - label_width).clamp(BAR_WIDTH.0, BAR_WIDTH.1);
     let longest = all(groups).map(|bar| bar.ns).fold(1.0, f64::max);

@@ -55,7 +55,7 @@ pub(super) fn render(document: &Document) -> String {
         bars::html(&document.bars, &mut out);
     }
     out.push_str("<div>\n");
-    for text in &document.summary {
+    for text in document.summary.iter().chain(&document.advice) {
         let _ = writeln!(out, "<p class=\"summary\">{}</p>", with_code(text));
     }
     for line in document.method_lines().iter().chain(&document.provenance) {
@@ -117,6 +117,7 @@ fn section_html(section: &Section, is_folded: bool, out: &mut String) {
     if let Some(chart) = &section.chart {
         chart.render(out);
     }
+    side_picture::maps_html(&section.maps, out);
     if let Some(table) = &section.table {
         table_html(table, out);
     }

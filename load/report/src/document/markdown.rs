@@ -13,6 +13,7 @@ pub(super) fn render(document: &Document) -> String {
     for text in document
         .summary
         .iter()
+        .chain(&document.advice)
         .chain(&document.method_lines())
         .chain(&document.provenance)
     {
@@ -39,6 +40,9 @@ fn section_text(section: &Section, out: &mut String) {
     });
     for text in &section.paragraphs {
         paragraph(text, out);
+    }
+    for map in &section.maps {
+        map.mermaid(out);
     }
     if let Some(table) = &section.table {
         table_text(table, out);

@@ -13,6 +13,8 @@ const WIDTH: usize = 80;
 const HEIGHT: usize = 23;
 /// Most lines of the title, and most of the warnings.
 const HEAD_MAX: usize = 14;
+/// Most lines of the advice.
+const ADVICE_MAX: usize = 3;
 
 /// Lines that are shown together or not at all.
 type Item = Vec<String>;
@@ -38,7 +40,11 @@ impl List {
 pub(super) fn render(document: &Document) -> String {
     let mut head = text::title_lines(document, WIDTH);
     head.truncate(HEAD_MAX);
-    let sections = Vec::from_iter(document.sections.iter().filter(|section| !section.is_detail));
+    let sections = document
+        .sections
+        .iter()
+        .filter(|section| !section.is_detail && !section.is_off_screen);
+    let sections: Vec<&Section> = sections.collect();
     let work = document.work_list.iter().filter(|section| !section.is_detail);
     let mut lists = vec![
         List::new(bars::lines(&document.bars, WIDTH)),
@@ -72,7 +78,14 @@ pub(super) fn render(document: &Document) -> String {
         .as_ref()
         .map(conclusion_lines)
         .unwrap_or_default();
-    let mut room = HEIGHT.saturating_sub(head.len() + conclusion.len() + gaps + method.len() + wrapped);
+    let advice: Vec<String> = document
+        .advice
+        .iter()
+        .flat_map(|text| wrap(text, WIDTH))
+        .take(ADVICE_MAX)
+        .collect();
+    let fixed = head.len() + advice.len() + conclusion.len() + gaps + method.len() + wrapped;
+    let mut room = HEIGHT.saturating_sub(fixed);
     for turn in 0..HEIGHT {
         let mut order = Vec::from_iter(&mut lists);
         // Memory and capacity, which the second sentence usually has, matter more than a second operation.
@@ -103,6 +116,7 @@ pub(super) fn render(document: &Document) -> String {
         lines.extend(list.has_gap.then(String::new));
         lines.extend(list.items[..list.shown].concat());
     }
+    lines.extend(advice);
     lines.extend(conclusion);
     let rest = match lists[0].items.len() - lists[0].shown {
         groups if groups > 0 && document.work_list.is_empty() => {

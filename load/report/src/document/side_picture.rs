@@ -1,4 +1,4 @@
-//! `SidePicture`: the processes of a side with the calls between them, and the waterfall of a request. Only HTML shows it.
+//! `SidePicture`: the processes of a side with the calls between them, and the waterfall of a request. A terminal has neither.
 //!
 //! Each handler of the map has a row, so no label overlaps another however many there are. Calls are arcs on the left.
 
@@ -46,12 +46,9 @@ pub(super) fn html(sides: &[SidePicture], out: &mut String) {
     if sides.is_empty() {
         return;
     }
-    out.push_str(
-        "<section class=\"card\">\n<h2>Map</h2>\n<p class=\"soft\">Each box is a process. Thick arrows are calls between \
-         processes.</p>\n<div class=\"sides\">\n",
-    );
-    sides.iter().for_each(|side| side.draw_map(out));
-    out.push_str("</div>\n</section>\n");
+    out.push_str("<section class=\"card\">\n<h2>Map</h2>\n");
+    maps_html(sides, out);
+    out.push_str("</section>\n");
 
     let requests = || {
         sides
@@ -71,7 +68,50 @@ pub(super) fn html(sides: &[SidePicture], out: &mut String) {
     out.push_str("</div>\n</section>\n");
 }
 
+/// Draws the maps beside each other.
+pub(super) fn maps_html(sides: &[SidePicture], out: &mut String) {
+    if sides.is_empty() {
+        return;
+    }
+    out.push_str(
+        "<p class=\"soft\">Each box is a process. Thick arrows are calls between processes.</p>\n<div class=\"sides\">\n",
+    );
+    sides.iter().for_each(|side| side.draw_map(out));
+    out.push_str("</div>\n");
+}
+
+/// Returns a name without the characters that Mermaid or Markdown could interpret.
+fn plain_label(name: &str) -> String {
+    name.replace(|char: char| !char.is_alphanumeric() && !"-+.".contains(char), " ")
+}
+
 impl SidePicture {
+    /// Writes the map as a Mermaid diagram, which GitHub and GitLab draw in Markdown.
+    pub(super) fn mermaid(&self, out: &mut String) {
+        let id = |name: &str| self.nodes.keys().position(|known| known == name);
+
+        out.push_str("\n```mermaid\nflowchart LR\n");
+        for (process, number) in self.processes().iter().zip(1..) {
+            let _ = writeln!(out, "  subgraph p{number} [\"process {number}\"]");
+            for name in process {
+                let _ = writeln!(
+                    out,
+                    "    h{}[\"{}\"]",
+                    id(name).unwrap_or_default(),
+                    plain_label(name)
+                );
+            }
+            out.push_str("  end\n");
+        }
+        for edge in &self.edges {
+            if let Some((caller, callee)) = id(&edge.caller).zip(id(&edge.callee)) {
+                let arrow = if edge.remote { "==>" } else { "-->" };
+                let _ = writeln!(out, "  h{caller} {arrow} h{callee}");
+            }
+        }
+        out.push_str("```\n");
+    }
+
     /// Returns the handlers of each process, callers before their callees.
     fn processes(&self) -> Vec<Vec<&str>> {
         let is_called = |name: &&String| self.edges.iter().any(|edge| edge.callee == **name);

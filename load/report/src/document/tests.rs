@@ -362,3 +362,53 @@ fn terminal_shows_long_labels_of_bars_whole() {
         "{lines:?}"
     );
 }
+
+#[test]
+fn long_operation_does_not_shrink_the_bars() {
+    for width in 1..100 {
+        let mut document = document("checkout-apart");
+        document.bars[0].label = "x".repeat(width);
+        document.bars[0].bars[0].change = "+1.99 ± 0.19 ms".to_owned();
+
+        let screen = document.to_screen();
+        assert!(screen.matches('█').count() >= 16, "{screen}");
+    }
+}
+
+#[test]
+fn section_off_the_screen_is_open_elsewhere_with_its_map() {
+    let hostile = "a\"]\n```<b>";
+    let map = SidePicture {
+        nodes: [("web", "home"), (hostile, "other")]
+            .map(|(handler, node)| (handler.to_owned(), node.to_owned()))
+            .into(),
+        edges: vec![SideEdge {
+            caller: "web".to_owned(),
+            callee: hostile.to_owned(),
+            calls_per_request: 1.0,
+            remote: true,
+        }],
+        ..SidePicture::default()
+    };
+    let section = Section {
+        maps: vec![map],
+        ..Section::with_paragraphs("The cut", vec!["It has two processes.".to_owned()])
+    };
+    let document = Document {
+        sections: vec![section.off_screen()],
+        ..Document::default()
+    };
+
+    assert!(!document.to_screen().contains("The cut"));
+    let html = document.to_html();
+    assert!(html.contains("<h2>The cut</h2>") && html.contains("class=\"processes\""));
+    let markdown = document.to_markdown();
+    assert!(
+        markdown.contains("### The cut") && markdown.contains("h1 ==> h0"),
+        "{markdown}"
+    );
+    assert!(
+        markdown.matches("```").count() == 2 && !markdown.contains("<b>"),
+        "{markdown}"
+    );
+}

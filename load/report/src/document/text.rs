@@ -19,6 +19,7 @@ pub(super) fn render(document: &Document) -> String {
     let mut lines = [title_lines(document, WIDTH), warning_lines(document, WIDTH)].concat();
     lines.extend(bars::lines(&document.bars, WIDTH).concat());
     lines.extend(paragraphs(&document.summary));
+    lines.extend(paragraphs(document.advice.as_slice()));
     lines.extend(paragraphs(&document.method_lines()));
     lines.extend(paragraphs(&document.provenance));
     let mut explained = Vec::new();
