@@ -118,6 +118,10 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "FILE", value_parser = report_path::parser())]
     html: Option<PathBuf>,
 
+    /// Write the report as Markdown, for a wiki or a pull request
+    #[arg(long, value_name = "FILE", value_parser = report_path::parser())]
+    markdown: Option<PathBuf>,
+
     /// Print the report as JSON
     #[arg(long)]
     json: bool,
@@ -364,6 +368,7 @@ impl CompareArgs {
             details: self.details,
             json: self.json.then(|| "-".into()),
             html: self.html,
+            markdown: self.markdown,
             saving: SavingArgs {
                 no_save: has_files && self.name.is_none(),
                 name: self.name,

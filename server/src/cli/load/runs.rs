@@ -28,6 +28,7 @@ pub(super) enum RunsCommand {
 EXAMPLES:
   cleave load show last
   cleave load show main --html report.html
+  cleave load show last --markdown > report.md
   cleave load show 12 --json > run.json")]
     Show(ShowArgs),
     /// Compare a run with an earlier one
@@ -65,6 +66,10 @@ pub(super) struct ShowArgs {
     /// Print the report as JSON
     #[arg(long, conflicts_with = "html")]
     json: bool,
+
+    /// Print the report as Markdown, for a wiki or a pull request
+    #[arg(long, conflicts_with_all = ["json", "html"])]
+    markdown: bool,
 
     /// Write the report as one HTML file
     #[arg(long, value_name = "FILE", value_parser = report_path::parser())]
@@ -213,6 +218,9 @@ fn show(args: &ShowArgs) -> Result<(), Error> {
     }
     if let Some(path) = &args.html {
         return Ok(write_file(path, report.to_document().to_html())?);
+    }
+    if args.markdown {
+        return print(&report.to_document().to_markdown());
     }
     let mut text = document_text(&report.to_document(), args.details);
     if let Some(run) = &report.run {
