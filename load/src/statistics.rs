@@ -6,6 +6,7 @@ pub mod bottleneck;
 pub(crate) mod distribution;
 pub(crate) mod exact;
 pub mod knee;
+pub mod loops;
 pub mod rounds;
 pub mod statements;
 pub(crate) mod timeline;

@@ -4,6 +4,7 @@
 //! have defaults, so reports of earlier versions can be read.
 
 pub(super) mod answers;
+mod checks;
 mod comparison;
 mod cores;
 mod description;
@@ -12,6 +13,7 @@ mod edges;
 mod json;
 pub mod levels;
 mod loads;
+mod loops;
 mod medians;
 mod modules;
 mod operations;
@@ -55,6 +57,7 @@ use crate::reports::scale::ScaleReport;
 use crate::statistics::bottleneck::Generator;
 use crate::statistics::distribution::Distribution;
 use crate::statistics::knee::KneeReport;
+use crate::statistics::loops::Loop;
 use crate::statistics::timeline::{self, TimeSlice};
 use crate::statistics::totals::{BlockTotals, Parts, PlacementTotals};
 use crate::statistics::traced_calls::TracedCalls;
@@ -262,6 +265,9 @@ pub struct PlacementResult {
     pub timeline: Vec<TimeSlice>,
     /// Calls between handlers, from the traces of the run. `null` if there are none.
     pub calls: Option<TracedCalls>,
+    /// Calls and statements that are repeated in a loop, the one that could save most first. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub loops: Vec<Loop>,
     /// SQL statements. Absent if no handler has a database.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queries: Option<Queries>,
@@ -388,6 +394,7 @@ impl PlacementResult {
             histogram: distribution::bars(&recorder.response),
             timeline: timeline::join(&totals.timelines),
             calls: calls.cloned(),
+            loops: totals.statements.loops.ranked(),
             queries: Queries::new(totals),
             parts: (totals.periods.len() == 1).then(|| totals.parts.clone()),
             blocks: totals.blocks.iter().map(BlockStats::from_totals).collect(),

@@ -3,17 +3,16 @@
 //! Load tests, verifications and predictions share it. It knows only the traced requests, so each result has the number
 //! of traces behind it.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_protocol::api::traces::TraceDetail;
-use cleave_protocol::external::{
-    DB_OPERATION_NAME, DB_QUERY_TEXT, DB_TABLES_READ, DB_TABLES_WRITTEN, TABLE_SEPARATOR,
-};
+use cleave_protocol::external::{DB_TABLES_READ, DB_TABLES_WRITTEN, TABLE_SEPARATOR};
 use cleave_protocol::{HandlerName, NodeName, Span, TraceId};
 use serde::{Deserialize, Serialize};
 
-/// Number of equal statements in one call of a handler from which on they are a loop.
+use super::loops::{Loop, Repeated, TracedLoops};
+
+/// Number of equal calls or statements in one call of a handler from which on they are a loop.
 pub const LOOP_MIN: usize = 5;
 /// Operations that only accompany the statements of a loop.
 pub const TRANSACTION_CONTROL: &[&str] = &["BEGIN", "START", "COMMIT", "ROLLBACK", "SAVEPOINT", "RELEASE"];
@@ -33,6 +32,23 @@ pub struct QueryLoop {
     pub traces: u64,
     /// One of these traces.
     pub trace_id: TraceId,
+}
+
+impl From<QueryLoop> for Loop {
+    fn from(found: QueryLoop) -> Self {
+        Self {
+            handler: found.handler,
+            repeated: Repeated::Statement {
+                database: found.database,
+                text: found.text,
+            },
+            repeats_per_call: found.repeats_per_call,
+            call_ns: found.call_ns,
+            saving_ns: None,
+            traces: found.traces,
+            trace_id: found.trace_id,
+        }
+    }
 }
 
 /// A table that handlers on different nodes use.
@@ -63,19 +79,10 @@ pub struct TableUser {
 pub struct TracedStatements {
     /// Number of traces, with or without statements.
     pub traces: u64,
-    /// Loops by handler, database and text.
-    loops: BTreeMap<(HandlerName, String, String), LoopSum>,
+    /// Loops of statements, and of calls between handlers.
+    pub loops: TracedLoops,
     /// Users of each table, by database and table.
     tables: BTreeMap<(String, String), BTreeMap<HandlerName, TableUser>>,
-}
-
-/// Sums of all calls with one loop.
-#[derive(Debug, Clone, Default, PartialEq)]
-struct LoopSum {
-    statements: usize,
-    ns: u64,
-    calls: u64,
-    traces: BTreeSet<TraceId>,
 }
 
 impl TracedStatements {
@@ -86,16 +93,13 @@ impl TracedStatements {
 
     fn add(&mut self, trace: &TraceDetail) {
         self.traces += 1;
+        self.loops.add(trace);
+
         let spans = trace.spans.iter().map(|row| &row.span);
         let statements = spans.filter_map(|span| Some((span, span.peer.as_ref()?.as_database()?)));
-        let mut by_call: BTreeMap<_, Vec<u64>> = BTreeMap::new();
         let mut used = BTreeSet::new();
         for (span, database) in statements {
             let text = |key| span.text_attribute(key).map_or("", AsRef::as_ref);
-            if !text(DB_QUERY_TEXT).is_empty() && !TRANSACTION_CONTROL.contains(&text(DB_OPERATION_NAME)) {
-                let key = (span.parent_id, &span.handler, database, text(DB_QUERY_TEXT));
-                by_call.entry(key).or_default().push(span.duration_ns);
-            }
             for (key, writes) in [(DB_TABLES_READ, false), (DB_TABLES_WRITTEN, true)] {
                 for table in text(key).split(TABLE_SEPARATOR).filter(|table| !table.is_empty()) {
                     let user = self.user(span, database, table);
@@ -104,15 +108,6 @@ impl TracedStatements {
                     user.traces += u64::from(used.insert((&span.handler, database, table)));
                 }
             }
-        }
-        by_call.retain(|_, durations| durations.len() >= LOOP_MIN);
-        for ((_, handler, database, text), durations) in by_call {
-            let key = (handler.clone(), database.to_owned(), text.to_owned());
-            let sum = self.loops.entry(key).or_default();
-            sum.statements += durations.len();
-            sum.ns += durations.iter().sum::<u64>();
-            sum.calls += 1;
-            sum.traces.insert(trace.summary.trace_id);
         }
     }
 
@@ -127,21 +122,24 @@ impl TracedStatements {
         })
     }
 
-    /// Returns the loops, the one with the most time in all traces first.
+    /// Returns the loops of statements, the one that could save most first.
     pub fn loops(&self) -> Vec<QueryLoop> {
-        let mut loops = Vec::from_iter(&self.loops);
-        loops.sort_by_key(|(_, sum)| Reverse(sum.ns));
-        let loops = loops.into_iter().filter_map(|((handler, database, text), sum)| {
-            Some(QueryLoop {
-                handler: handler.clone(),
-                database: database.clone(),
-                text: text.clone(),
-                repeats_per_call: sum.statements as f64 / sum.calls as f64,
-                call_ns: sum.ns / sum.calls,
-                traces: sum.traces.len() as u64,
-                trace_id: *sum.traces.first()?,
-            })
-        });
+        let loops = self
+            .loops
+            .ranked()
+            .into_iter()
+            .filter_map(|found| match found.repeated {
+                Repeated::Statement { database, text } => Some(QueryLoop {
+                    handler: found.handler,
+                    database,
+                    text,
+                    repeats_per_call: found.repeats_per_call,
+                    call_ns: found.call_ns,
+                    traces: found.traces,
+                    trace_id: found.trace_id,
+                }),
+                Repeated::Call { .. } => None,
+            });
         loops.collect()
     }
 

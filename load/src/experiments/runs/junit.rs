@@ -1,7 +1,7 @@
 //! The checks of a run as JUnit XML, which CI systems show as test results.
 //!
 //! Each threshold, each metric of a baseline or of one of its operations, and the calls are one test case. So the file
-//! names what failed.
+//! names what failed, and begins with it.
 //!
 //! More than a few errors fail, unless a threshold allows them. A run that was cut short is an error, and passes nothing.
 //! Other warnings, and metrics that are not decided, are skipped test cases.
@@ -90,7 +90,10 @@ fn cases(report: &Report) -> Vec<TestCase> {
         .map(|warning| TestCase {
             class: "warning".to_owned(),
             name: warning.kind.label().to_owned(),
-            outcome: CaseOutcome::Skipped(warning.text),
+            outcome: match warning.kind {
+                LoadWarningKind::ChangedAnswers => CaseOutcome::Failed(warning.text),
+                _ => CaseOutcome::Skipped(warning.text),
+            },
         })
         .collect();
     cases.extend(report.placements.iter().map(|placement| {
@@ -133,7 +136,11 @@ fn cases(report: &Report) -> Vec<TestCase> {
     {
         case.outcome = CaseOutcome::Error("the run was cut short".to_owned());
     }
-    cases.sort_by_key(|case| case.outcome == CaseOutcome::Passed);
+    cases.sort_by_key(|case| match case.outcome {
+        CaseOutcome::Failed(_) => 0,
+        CaseOutcome::Error(_) | CaseOutcome::Skipped(_) => 1,
+        CaseOutcome::Passed => 2,
+    });
     cases
 }
 

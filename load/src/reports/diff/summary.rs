@@ -5,6 +5,15 @@ use std::cmp::Reverse;
 use cleave_report::format;
 
 use super::{CallsDiff, Change, EdgeTimeDiff, Metric, MetricDiff, OperationDiff, PlacementDiff, RunDiff};
+use crate::statistics::statements::LOOP_MIN;
+
+/// Kind of a finding. The summary leads with the first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Precedence {
+    Failures,
+    RemovedLoop,
+    Other,
+}
 
 /// Most open metrics that the summary names, so that it fits on a screen.
 const OPEN_MAX: usize = 3;
@@ -35,9 +44,8 @@ impl RunDiff {
         }
 
         // The check also covers the times of each side, and decides the exit code.
-        let is_worse = self.has_regression() && change.is_clear(tolerance) == Some(false);
-        Some(if is_worse {
-            format!("{sentence} But the run is worse than its baseline.")
+        Some(if self.has_regression() {
+            format!("Worse than {}. {sentence}", self.baseline)
         } else {
             sentence
         })
@@ -77,6 +85,25 @@ impl RunDiff {
 
     /// Returns the sentences that follow the lead.
     fn remarks(&self) -> Vec<String> {
+        let drift = "The machine's speed also varies between runs: measure again to confirm.";
+        let drift = self.may_be_drift().then(|| drift.to_owned());
+        let unreliable = (!self.unreliable.is_empty())
+            .then(|| format!("Not reliable: {}.", self.unreliable.join(" and ")));
+        [self.without_regression(), self.further_calls(), drift, unreliable]
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    /// Names the first edge with more calls, if the lead is about another regression and so only counts it.
+    fn further_calls(&self) -> Option<String> {
+        let edge = self.calls.iter().find(|edge| edge.is_regression())?;
+        let is_named = self.lead()?.contains(&edge.sentence());
+        (!is_named).then(|| format!("{}.", edge.statement()))
+    }
+
+    /// Says that no regression was found, unless one was, or the lead implies it.
+    pub(in crate::reports) fn without_regression(&self) -> Option<String> {
         let open = self.open_questions();
         let has_lead = self.lead().is_some();
         let against = if has_lead {
@@ -84,7 +111,7 @@ impl RunDiff {
         } else {
             format!(" against {}", self.baseline_text())
         };
-        let verdict = match open.as_slice() {
+        match open.as_slice() {
             _ if self.has_regression() => None,
             [] => (!has_lead).then(|| format!("No regression{against}.")),
             // Short rounds leave most tails open. The headline has the answer, and the tables have these.
@@ -95,13 +122,7 @@ impl RunDiff {
                 "No regression was found{against}, but {}.",
                 open.join("; ")
             )),
-        };
-
-        let drift = "The machine's speed also varies between runs: measure again to confirm.";
-        let drift = self.may_be_drift().then(|| drift.to_owned());
-        let unreliable = (!self.unreliable.is_empty())
-            .then(|| format!("Not reliable: {}.", self.unreliable.join(" and ")));
-        [verdict, drift, unreliable].into_iter().flatten().collect()
+        }
     }
 
     fn baseline_text(&self) -> String {
@@ -112,7 +133,8 @@ impl RunDiff {
     }
 
     /// Describes all changes in one direction. Failed requests distort the other metrics, so they come first. Then come
-    /// the times of operations, their calls, and the metrics of all requests.
+    /// the times of operations, their calls, and the metrics of all requests. A loop that is gone leads the gains, because
+    /// it also shortens the waits of other operations.
     fn findings(&self, change: Change) -> Vec<String> {
         let mut of_operations = Vec::new();
         let mut of_all = Vec::new();
@@ -132,28 +154,28 @@ impl RunDiff {
         let mut findings = Vec::new();
         for (placement, operation, diff) in of_operations {
             let subject = self.operation_text(placement, operation);
-            let text = if diff.metric == Metric::Errors {
-                diff.statement(&subject)
-            } else {
-                let cause = take_cause(operation, &mut calls).map(|edge| format!(" ({edge})"));
-                format!("{subject} takes {}{}", diff.sentence(), cause.unwrap_or_default())
-            };
-            findings.push((diff.metric == Metric::Errors, text));
+            if diff.metric == Metric::Errors {
+                findings.push((Precedence::Failures, diff.statement(&subject)));
+                continue;
+            }
+
+            let changed_calls = take_calls(operation, &mut calls);
+            let cause = changed_calls
+                .map(CallsDiff::sentence)
+                .or_else(|| operation.edge.as_ref().map(EdgeTimeDiff::sentence))
+                .map(|edge| format!(" ({edge})"));
+            findings.push((
+                changed_calls.map_or(Precedence::Other, CallsDiff::precedence),
+                format!("{subject} takes {}{}", diff.sentence(), cause.unwrap_or_default()),
+            ));
         }
 
-        let amount = if is_worse { "more" } else { "fewer" };
-        findings.extend(calls.iter().map(|edge| {
-            (
-                false,
-                format!("`{}` causes {amount} calls, {}", edge.operation, edge.sentence()),
-            )
+        findings.extend(calls.iter().map(|edge| (edge.precedence(), edge.statement())));
+        findings.extend(of_all.into_iter().map(|(metric, text)| match metric {
+            Metric::Errors => (Precedence::Failures, text),
+            _ => (Precedence::Other, text),
         }));
-        findings.extend(
-            of_all
-                .into_iter()
-                .map(|(metric, text)| (metric == Metric::Errors, text)),
-        );
-        findings.sort_by_key(|(is_failure, _)| !is_failure);
+        findings.sort_by_key(|(precedence, _)| *precedence);
         findings.into_iter().map(|(_, text)| text).collect()
     }
 
@@ -213,16 +235,31 @@ impl RunDiff {
     }
 }
 
-/// Describes the edge that explains the new time of an operation. If its calls have changed, it is removed from `calls`.
-fn take_cause(operation: &OperationDiff, calls: &mut Vec<&CallsDiff>) -> Option<String> {
+/// Removes the changed calls that explain the new time of an operation from `calls`, and returns them.
+fn take_calls<'c>(operation: &OperationDiff, calls: &mut Vec<&'c CallsDiff>) -> Option<&'c CallsDiff> {
     let is_cause = |calls: &&CallsDiff| {
         let edge = operation.edge.as_ref();
         calls.operation == operation.name
             && edge.is_none_or(|edge| edge.caller == calls.caller && edge.callee == calls.callee)
     };
-    match calls.iter().position(is_cause) {
-        Some(index) => Some(calls.remove(index).sentence()),
-        None => operation.edge.as_ref().map(EdgeTimeDiff::sentence),
+    let index = calls.iter().position(is_cause)?;
+    Some(calls.remove(index))
+}
+
+impl CallsDiff {
+    /// Describes the change with its operation.
+    fn statement(&self) -> String {
+        let amount = if self.is_regression() { "more" } else { "fewer" };
+        format!("`{}` causes {amount} calls, {}", self.operation, self.sentence())
+    }
+
+    fn precedence(&self) -> Precedence {
+        // One call takes the place of a loop.
+        if self.baseline + 1 >= self.run + LOOP_MIN as u64 {
+            Precedence::RemovedLoop
+        } else {
+            Precedence::Other
+        }
     }
 }
 

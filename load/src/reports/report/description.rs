@@ -7,8 +7,8 @@ use cleave_report::format;
 
 use super::warnings::{headline, texts};
 use super::{
-    Comparison, PlacementResult, Report, answers, edges, loads, operations, over_time, peak, pictures,
-    placements, quality, queries, shed, summary,
+    Comparison, PlacementResult, Report, answers, checks, edges, loads, loops, operations, over_time, peak,
+    pictures, placements, quality, queries, shed, summary,
 };
 use crate::reports::diff::RunDiff;
 use crate::reports::faults::FaultReport;
@@ -18,7 +18,8 @@ impl Report {
     /// Returns the result in a few sentences, with which every format begins.
     pub fn summary(&self) -> LoadSummary {
         let mut summary = self.short_summary();
-        // A document has these in its sections.
+        // A document has these in places of their own.
+        summary.sentences.extend(self.loop_sentence());
         if let Some(faults) = &self.resilience {
             summary.sentences.push(faults.verdict());
             summary.sentences.extend(faults.sentences());
@@ -54,10 +55,9 @@ impl Report {
         let mut sentences = summary::sentences(self).into_iter();
         let warnings = self.warnings();
         let result = sentences.next().unwrap_or_default();
-        let (mut title, result) = match self.baseline.as_ref().and_then(RunDiff::headline) {
-            Some(change) => (headline(change, &warnings), Some(result)),
-            None => (headline(result, &warnings), None),
-        };
+        let answer = self.answer_to_checks();
+        let mut title = headline(answer.clone().unwrap_or_else(|| result.clone()), &warnings);
+        let result = answer.is_some().then_some(result);
         if self.interrupted {
             title.insert_str(0, "Stopped early. ");
         }
@@ -66,8 +66,10 @@ impl Report {
         let changed = changed
             .filter(|names| !names.is_empty())
             .map(|names| format!("Changed: {names}."));
-        let held = self.thresholds.iter().filter(|threshold| threshold.held).count() as u64;
-        let held = (held > 0).then(|| format!("{} held.", format::plural(held, "threshold", "thresholds")));
+        let of_checks: Vec<String> = (self.baseline.iter().flat_map(RunDiff::below_headline))
+            .chain(checks::held(self))
+            .filter(|sentence| Some(sentence) != answer.as_ref())
+            .collect();
         LoadSummary {
             title,
             warnings,
@@ -77,8 +79,8 @@ impl Report {
                 .iter()
                 .flat_map(|placement| placement.error_traces.clone())
                 .collect(),
-            sentences: (self.baseline.iter().flat_map(RunDiff::below_headline))
-                .chain(held)
+            sentences: of_checks
+                .into_iter()
                 .chain(changed)
                 .chain(format::sentences(&self.notes))
                 .chain(result)
@@ -92,10 +94,27 @@ impl Report {
         }
     }
 
+    /// Returns what the thresholds and the baseline say, if that matters more than the measurement.
+    fn answer_to_checks(&self) -> Option<String> {
+        let change = self.baseline.as_ref().and_then(RunDiff::headline);
+        match (checks::missed(self), change) {
+            (Some(missed), Some(change)) => Some(format!("{missed} {change}")),
+            (missed, change) => missed.or(change).or_else(|| checks::passed(self)),
+        }
+    }
+
+    fn loop_sentence(&self) -> Option<String> {
+        loops::sentence(self, loops::costliest(self)?)
+    }
+
     /// Describes the report independently of its format.
     pub fn to_document(&self) -> Document {
         let summary = self.short_summary();
         let of_baseline = self.baseline.iter().flat_map(RunDiff::warnings);
+        let warnings = of_baseline
+            .chain(texts(&summary.warnings))
+            .filter(|warning| !summary.title.contains(warning))
+            .collect();
 
         let mut bars = answers::bars(self);
         let change = self.baseline.as_ref().and_then(|diff| diff.split_costs.first());
@@ -115,12 +134,13 @@ impl Report {
             .for_each(|section| section.is_detail |= change.is_some());
         Document {
             title: summary.title,
-            warnings: of_baseline.chain(texts(&summary.warnings)).collect(),
+            warnings,
             options: self.helpful_options(),
             bars,
             sides,
             provenance: self.provenance(),
             summary: summary.sentences,
+            advice: self.loop_sentence(),
             details: self.details(),
             build: self.build,
             sections,
@@ -182,6 +202,7 @@ impl Report {
                 .iter()
                 .filter_map(|placement| edges::section(self, placement, usize::MAX)),
         );
+        sections.extend(loops::costliest(self).and_then(loops::section));
         sections.extend(queries::sections(self));
         // A peak has this chart with its queues.
         sections.extend(self.peak.is_none().then(|| Section {

@@ -84,6 +84,12 @@ impl Report {
             .chain(&mut report.comparisons)
             .for_each(Comparison::read_verdicts);
 
+        // Some stored runs have their loops only among the queries.
+        for placement in report.placements.iter_mut().filter(|side| side.loops.is_empty()) {
+            let of_queries = placement.queries.iter().flat_map(|queries| queries.loops.clone());
+            placement.loops = of_queries.map(Into::into).collect();
+        }
+
         match report.schema {
             SCHEMA if !report.placements.is_empty() => Ok(report),
             0 | SCHEMA => Err(invalid!("not a report of `cleave load`")),

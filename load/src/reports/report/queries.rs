@@ -1,7 +1,5 @@
 //! `Queries`: the SQL statements of a placement. Their number is counted; loops and shared tables come from traces.
 
-use std::collections::BTreeSet;
-
 use cleave_protocol::HandlerName;
 use cleave_report::document::{Section, Table};
 use cleave_report::format;
@@ -9,11 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Report;
 use crate::reports::shared_tables;
-use crate::statistics::statements::{LOOP_MIN, QueryLoop, SharedTable};
+use crate::statistics::statements::{QueryLoop, SharedTable};
 use crate::statistics::totals::PlacementTotals;
-
-/// Maximum number of characters of a statement in a table. JSON has all.
-const TEXT_CHARS_MAX: usize = 400;
 
 /// Statements of one placement.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -78,12 +73,10 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
     let mut sentences = Vec::new();
     for (name, queries) in with_queries(report) {
         let count = format::ratio(queries.per_request);
-        let remark = match queries.loops.first() {
-            Some(found) => format!("; {} has an N+1 query", found.handler),
-            None if queries.traces == 0 => {
-                "; without traces, N+1 queries and shared tables are unknown".to_owned()
-            }
-            None => String::new(),
+        let remark = if queries.traces == 0 {
+            "; without traces, N+1 queries and shared tables are unknown"
+        } else {
+            ""
         };
         sentences.push(format!("In {name}, a request makes {count} queries{remark}."));
         sentences.extend(shared_tables::sentence(name, &queries.shared_tables));
@@ -92,7 +85,7 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
 }
 
 pub(super) fn sections(report: &Report) -> Vec<Section> {
-    let mut sections = Vec::from_iter(counts_section(report).into_iter().chain(loops_section(report)));
+    let mut sections = Vec::from_iter(counts_section(report));
     for (name, queries) in with_queries(report) {
         sections.extend(shared_tables::section(name, &queries.shared_tables));
     }
@@ -123,50 +116,6 @@ fn counts_section(report: &Report) -> Option<Section> {
         }
     }
     (!table.rows.is_empty()).then(|| Section::with_table("Queries, counted with the warm-up", table))
-}
-
-/// Lists each loop once, with the numbers of the first placement that has it.
-fn loops_section(report: &Report) -> Option<Section> {
-    let mut table = Table::new(&[
-        ("statement", "The SQL statement that is repeated."),
-        ("from", "The handler that sends it, and the database."),
-        ("#per call", "How often one call of the handler runs it."),
-        ("#time per call", "The time of these repetitions together."),
-        (
-            "#in traces",
-            "How many of the examined traces have this N+1 pattern.",
-        ),
-    ]);
-    let mut seen = BTreeSet::new();
-    let mut example = None;
-    for (_, queries) in with_queries(report) {
-        let loops = queries.loops.iter();
-        for found in loops.filter(|found| seen.insert((&found.handler, &found.database, &found.text))) {
-            example.get_or_insert(found.trace_id);
-            table.row([
-                shortened(&found.text, TEXT_CHARS_MAX),
-                format!("{} → db:{}", found.handler, found.database),
-                format::significant(found.repeats_per_call),
-                format::duration(found.call_ns),
-                format!("{} of {}", found.traces, queries.traces),
-            ]);
-        }
-    }
-    let advice = format!(
-        "One call of a handler runs each of these statements at least {LOOP_MIN} times. Use one statement for all \
-         rows, such as a join. For an example, see `cleave trace {}`.",
-        example?
-    );
-    Some(Section::with_table("N+1 queries", table).introduced_by([advice]))
-}
-
-/// Puts a statement on one line. A long one loses its middle, because its tables and conditions follow its columns.
-fn shortened(text: &str, chars_max: usize) -> String {
-    let mut chars = Vec::from_iter(Vec::from_iter(text.split_whitespace()).join(" ").chars());
-    if chars.len() > chars_max {
-        chars.splice(chars_max / 4..chars.len() - chars_max * 3 / 4, " … ".chars());
-    }
-    chars.into_iter().collect()
 }
 
 #[cfg(test)]
@@ -201,10 +150,13 @@ mod tests {
         let report = report(loop_and_shared_table());
         let text = text(&report);
         for expected in [
-            "In apart, a request makes 6.25 queries; web has an N+1 query.",
+            "In apart, a request makes 6.25 queries.",
+            &format!(
+                "N+1: web runs `{ITEM}` 7 times in a loop. One statement for all would save up to 12.0 µs."
+            ),
             "In apart, handlers in different processes share 1 table.",
             "apart stock shop 1 200 0.0050 apart web shop 1,250 200 6.25",
-            &format!("{ITEM} web → db:shop 7.00 14.0 µs 2 of 4"),
+            "web → db:shop 7.00 14.0 µs up to 12.0 µs 2",
             "shop items stock stock writes 1 trace shop items web home reads 3 traces",
         ] {
             assert!(text.contains(expected), "{expected}\n{text}");
@@ -223,8 +175,12 @@ mod tests {
     }
 
     #[test]
-    fn long_statement_keeps_both_ends() {
-        let text = format!("SELECT {}\n  FROM t WHERE id = ?", "é, ".repeat(100));
-        assert_eq!(shortened(&text, 28), "SELECT  … , FROM t WHERE id = ?");
+    fn stored_run_without_savings_still_names_its_loop() {
+        let mut stored = report(loop_and_shared_table());
+        stored.placements[0].loops.clear();
+
+        let text = text(&Report::from_json(stored.to_json().as_bytes()).unwrap());
+
+        assert!(text.contains("web → db:shop 7.00 14.0 µs not known 2"), "{text}");
     }
 }

@@ -117,6 +117,7 @@ pub(crate) fn placement(name: &str) -> PlacementResult {
             })
             .to_vec(),
         calls: Some(calls(&[("catalog", 2_000), ("cart", 1_000)])),
+        loops: Vec::new(),
         queries: None,
         parts: None,
         blocks: vec![BlockStats {

@@ -53,11 +53,7 @@ impl Report {
             );
         }
         for missed in self.thresholds.iter().filter(|threshold| !threshold.held) {
-            let text = format!(
-                "The threshold {} was missed in {}: {}.",
-                missed.threshold, missed.placement, missed.found
-            );
-            warn(Kind::ThresholdMissed, false, text);
+            warn(Kind::ThresholdMissed, false, missed.miss_text());
         }
         if self.generator.limited {
             let reason = self.generator.reason.as_deref().unwrap_or("reason unknown");

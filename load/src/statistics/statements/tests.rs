@@ -1,6 +1,7 @@
 //! Traces with known statements. Also creates them for other tests.
 
 use cleave_protocol::api::traces::SpanRow;
+use cleave_protocol::external::{DB_OPERATION_NAME, DB_QUERY_TEXT};
 use cleave_protocol::span::Value;
 use cleave_protocol::{SpanId, SpanKind, SpanStatus, Transport};
 
@@ -44,8 +45,11 @@ fn statement(call: u64, place: [&str; 3], text: &str, [read, written]: [&str; 2]
 fn analyse(traces: Vec<Vec<Span>>) -> TracedStatements {
     let mut statements = TracedStatements::default();
     for (spans, id) in traces.into_iter().zip(1..) {
-        let row = |span| SpanRow {
-            span,
+        let row = |(span, index): (Span, u64)| SpanRow {
+            span: Span {
+                start_unix_ns: index * span.duration_ns,
+                ..span
+            },
             depth: 1,
             offset_ns: 0,
             moved_ns: None,
@@ -55,7 +59,7 @@ fn analyse(traces: Vec<Vec<Span>>) -> TracedStatements {
         let mut request = cleave_load_generator::test_server::traces::trace(Vec::new());
         request.summary.trace_id = TraceId(id);
         request.summary.spans = spans.len() as u32;
-        request.spans = spans.into_iter().map(row).collect();
+        request.spans = spans.into_iter().zip(0..).map(row).collect();
         statements.add(&request);
     }
     statements

@@ -101,7 +101,12 @@ fn printed_command_measures_a_function_and_a_baseline_shows_what_a_change_brings
         &workspace,
         &format!("{files} --baseline before --html r.html"),
     ));
-    assert!(again.stdout.starts_with("The split "), "{again:?}");
+    // Noise can make a time worse than the baseline, and a failed check comes first.
+    let (failure, _) = again.stdout.split_once("The split ").expect(&again.stdout);
+    assert!(
+        failure.is_empty() || failure.starts_with("Worse than "),
+        "{again:?}"
+    );
     let page = std::fs::read_to_string(workspace.work().join("r.html")).unwrap();
     for text in [
         ": 2 calls instead of 20",

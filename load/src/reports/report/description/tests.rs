@@ -123,6 +123,7 @@ fn each_verdict_has_its_words() {
             .ends_with("takes longer: 305 ms instead of 5.00 ms.")
     );
     open.comparisons.clear();
+    open.thresholds.clear();
     open.placements.truncate(1);
     assert_eq!(
         open.summary().title,

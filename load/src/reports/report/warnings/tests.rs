@@ -24,7 +24,6 @@ fn warned() -> Vec<(Kind, &'static str, Report)> {
         with(|report| (report.generator.limited, report.generator.reason) = (true, Some("late".to_owned())));
     let failing = with(|report| report.placements[0].errors = 500);
     let faulty = with(|report| report.faults = vec!["catalog: delay 100ms".to_owned()]);
-    let missed = with(|report| report.thresholds[0].held = false);
     vec![
         (Kind::BusyMachine, "Other processes used 85.0 %", busy),
         (Kind::BusyMachine, "load average was 18.9 on 2 cores", busy_before),
@@ -37,7 +36,6 @@ fn warned() -> Vec<(Kind, &'static str, Report)> {
             failing,
         ),
         (Kind::Fault, "catalog: delay 100ms", faulty),
-        (Kind::ThresholdMissed, "2.00 ms", missed),
     ]
 }
 
@@ -85,7 +83,7 @@ fn warning_follows_the_headline_in_every_format() {
 fn spoiled_run_says_so_and_only_a_terminal_names_options() {
     assert_eq!(comparison().warnings(), []);
     for (kind, _, report) in warned() {
-        let is_spoiled = !matches!(kind, Kind::ThresholdMissed | Kind::Fault);
+        let is_spoiled = kind != Kind::Fault;
         let document = report.to_document();
         assert_eq!(document.title.ends_with("not reliable."), is_spoiled, "{kind:?}");
         let html = document.to_html();

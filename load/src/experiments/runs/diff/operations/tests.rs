@@ -349,6 +349,31 @@ fn diff_leads_with_the_operation_and_its_edge() {
     }
 }
 
+/// Returns the run with another duration of `op0`, which calls no handler.
+fn with_op0(mut run: Report, ms: u64) -> Report {
+    let operation = &mut run.placements[0].operations[0];
+    operation.duration_ns.as_mut().unwrap().p50 = ms * 1_000_000;
+    operation.part_medians_ns.fill(ms * 1_000_000);
+    run
+}
+
+#[test]
+fn larger_change_of_another_operation_hides_no_loop() {
+    let chatty = with_op0(shop(21, 1.0), 900);
+    let batched = with_op0(shop(1, 1.0), 30);
+
+    let fixed = diff(vec![chatty.clone()], &batched).summary();
+    let gain = "`op1` takes 21.0 ms instead of 41.0 ms (web → stock: 1 call instead of 21)";
+    assert!(
+        fixed.starts_with(&format!("Better than run 1 (tolerance 10 %): {gain}")),
+        "{fixed}"
+    );
+
+    let broken = diff(vec![batched], &chatty).summary();
+    assert!(broken.contains("%): `op0` takes 900 ms"), "{broken}");
+    assert!(broken.contains("web → stock: 21 calls instead of 1."), "{broken}");
+}
+
 #[test]
 fn slower_operation_fails_the_check() {
     let mut report = shop(1, 60.0);

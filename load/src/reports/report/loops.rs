@@ -1,0 +1,158 @@
+//! Describes the N+1 patterns of a run: the costliest in a sentence, and all of them in a table.
+
+use cleave_report::document::{Section, Table};
+use cleave_report::format;
+
+use super::{PlacementResult, Report};
+use crate::statistics::loops::{Loop, Repeated};
+use crate::statistics::statements::LOOP_MIN;
+
+/// Most characters of a statement in a table and in a sentence. JSON has all.
+const TABLE_CHARS_MAX: usize = 400;
+const SENTENCE_CHARS_MAX: usize = 48;
+
+const COLUMNS: [(&str, &str); 6] = [
+    ("repeated", "The function or the SQL statement that is repeated."),
+    ("from", "The handler that repeats it, and the callee or database."),
+    ("#per call", "How often one call of the handler repeats it."),
+    ("#time per call", "The time of these repetitions together."),
+    (
+        "#batching saves",
+        "Calculated: from the overhead of the repetitions, if the work for each item stays, to their whole time.",
+    ),
+    (
+        "#traces",
+        "How many of the examined traces have this N+1 pattern.",
+    ),
+];
+
+/// Returns the placement in which batching matters most. Loops follow from the code, so the others have them too.
+pub(super) fn costliest(report: &Report) -> Option<&PlacementResult> {
+    let with_loops = report.placements.iter().filter(|side| !side.loops.is_empty());
+    with_loops.max_by_key(|side| side.loops[0].saving_ns)
+}
+
+/// Names the loop of a placement that could save most.
+pub(super) fn sentence(report: &Report, placement: &PlacementResult) -> Option<String> {
+    let (first, others) = placement.loops.split_first()?;
+    let (action, batch) = match &first.repeated {
+        Repeated::Call { callee, function } => {
+            let function = function.as_ref().map(|name| format!("`{name}` of "));
+            (
+                format!("calls {}{callee}", function.unwrap_or_default()),
+                "One call",
+            )
+        }
+        Repeated::Statement { text, .. } => (
+            format!("runs `{}`", shortened(text, SENTENCE_CHARS_MAX)),
+            "One statement",
+        ),
+    };
+
+    let mut text = format!(
+        "N+1: {} {action} {} times in a loop.",
+        first.handler,
+        format::count(first.repeats_per_call.round() as u64)
+    );
+    if let Some(saving) = saving(first) {
+        let place = (report.placements.len() > 1).then(|| format!(" in {}", placement.name));
+        text += &format!(
+            " {batch} for all would save {saving}{}.",
+            place.unwrap_or_default()
+        );
+    }
+    if !others.is_empty() {
+        text += &format!(
+            " {}.",
+            format::plural(others.len() as u64, "more loop", "more loops")
+        );
+    }
+    Some(text)
+}
+
+/// Lists the loops of a placement.
+pub(super) fn section(placement: &PlacementResult) -> Option<Section> {
+    let advice = format!(
+        "One call of a handler repeats each of these at least {LOOP_MIN} times. Use one call for all items, or one \
+         statement for all rows, such as a join. For an example, see `cleave trace {}`.",
+        placement.loops.first()?.trace_id
+    );
+
+    let mut table = Table::new(&COLUMNS);
+    for found in &placement.loops {
+        let (what, callee) = match &found.repeated {
+            Repeated::Call { callee, function } => (
+                function.as_deref().unwrap_or("an HTTP request").to_owned(),
+                callee.to_string(),
+            ),
+            Repeated::Statement { database, text } => {
+                (shortened(text, TABLE_CHARS_MAX), format!("db:{database}"))
+            }
+        };
+        table.row([
+            what,
+            format!("{} → {callee}", found.handler),
+            format::significant(found.repeats_per_call),
+            format::duration(found.call_ns),
+            saving(found).unwrap_or_else(|| "not known".to_owned()),
+            format::count(found.traces),
+        ]);
+    }
+
+    let heading = format!("N+1 calls and queries in {}", placement.name);
+    Some(Section::with_table(&heading, table).introduced_by([advice]))
+}
+
+fn saving(found: &Loop) -> Option<String> {
+    Some(match found.saving_ns? {
+        (_, 0) => "no time".to_owned(),
+        (0, most_ns) => format!("up to {}", format::duration(most_ns)),
+        (least_ns, most_ns) => format::range(&format::duration(least_ns), &format::duration(most_ns)),
+    })
+}
+
+/// Puts a statement on one line. A long one loses its middle, because its tables and conditions follow its columns.
+fn shortened(text: &str, chars_max: usize) -> String {
+    let mut chars = Vec::from_iter(Vec::from_iter(text.split_whitespace()).join(" ").chars());
+    if chars.len() > chars_max {
+        chars.splice(chars_max / 4..chars.len() - chars_max * 3 / 4, " … ".chars());
+    }
+    chars.into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reports::report::tests::comparison;
+    use crate::statistics::loops::tests::sequential_loop;
+
+    #[test]
+    fn full_screen_names_the_loop_and_what_batching_saves() {
+        let mut report = comparison();
+        report.notes = vec!["a remark".to_owned(); 30];
+        report.placements[1].loops = sequential_loop();
+        let expected = "N+1: pricing calls `get-item` of stock 21 times in a loop. One call for all would save 2.00 to \
+                        20.0 ms in apart.";
+
+        let screen = report.to_document().to_screen();
+
+        assert!(screen.replace('\n', " ").contains(expected), "{screen}");
+        assert!(screen.lines().count() <= 23, "{screen}");
+        assert!(
+            report
+                .summary()
+                .sentences
+                .iter()
+                .any(|sentence| sentence == expected)
+        );
+
+        let read = Report::from_json(report.to_json().as_bytes()).unwrap();
+        assert_eq!(read.placements[1].loops, sequential_loop());
+    }
+
+    #[test]
+    fn long_statement_keeps_both_ends() {
+        let text = format!("SELECT {}\n  FROM t WHERE id = ?", "é, ".repeat(100));
+        assert_eq!(shortened(&text, 28), "SELECT  … , FROM t WHERE id = ?");
+    }
+}
