@@ -14,5 +14,6 @@ pub mod rehearsal;
 pub mod report;
 pub mod scale;
 pub mod shared_tables;
+pub mod sizes;
 pub mod threshold;
 pub mod verdict;

@@ -8,6 +8,7 @@ pub(crate) mod exact;
 pub mod knee;
 pub mod loops;
 pub mod rounds;
+pub mod services;
 pub mod statements;
 pub(crate) mod timeline;
 pub mod totals;

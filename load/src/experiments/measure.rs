@@ -21,7 +21,7 @@ use crate::experiments::run::{self, Options, active_faults, mark_stopped};
 use crate::experiments::runs::calls;
 use crate::experiments::verify::report::VerifyReport;
 use crate::experiments::verify::{self, Verify};
-use crate::experiments::{faults, peak, preflight, scale};
+use crate::experiments::{faults, peak, preflight, scale, sizes};
 use crate::node::api::Api;
 use crate::node::lease::Lease;
 use crate::node::side::Side;
@@ -97,6 +97,7 @@ pub async fn run(
         Kind::Steady | Kind::Knee(_) | Kind::Peak { .. } => {
             let measuring = async |lease: &Lease| {
                 let mut report = measure(experiment, setting, lease).await?;
+                add_sizes(experiment, setting, &mut report, lease).await;
                 add_benefits(experiment, setting, &mut report, lease, before_faults).await;
                 Ok(report)
             };
@@ -195,6 +196,17 @@ fn unseen_parts(handlers: &[Handler], report: &Report) -> Vec<String> {
         ))
     };
     handlers.iter().filter(is_used).filter_map(note).collect()
+}
+
+/// Sizes the last side of a comparison, if the experiment names a rate for that.
+async fn add_sizes(experiment: &Experiment, setting: &Setting, report: &mut Report, lease: &Lease) {
+    let Setting { options, sides, .. } = setting;
+    let (Some(rate_per_s), Some(last)) = (experiment.size_for_per_s, sides.len().checked_sub(1)) else {
+        return;
+    };
+
+    sizes::add_to(report, options, sides, last, Some(rate_per_s), lease).await;
+    report.changes = lease.changes().await;
 }
 
 /// Injects the faults that follow a comparison.

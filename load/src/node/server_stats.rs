@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use cleave_common::statistics::MARGIN;
 use cleave_load_generator::meter::Meter;
 use cleave_os::MachineTime;
-use cleave_protocol::NodeName;
 use cleave_protocol::api::handlers::HandlerStats;
 use cleave_protocol::api::nodes::Node;
+use cleave_protocol::{HandlerName, NodeName};
 use serde::{Deserialize, Serialize};
 
 use crate::node::api::{Api, Freshness};
@@ -33,6 +33,8 @@ pub struct ServerStats {
     pub is_of_side: bool,
     /// Nodes whose usage home reports, by name and incarnation: those of the side, or else those on other machines.
     pub reported_nodes: Option<BTreeMap<(NodeName, u64), ReportedUsage>>,
+    /// Usage of the home node alone, without the CPU time of the web UI and the API.
+    pub home: Option<ReportedUsage>,
     /// Memory of all processes. Read only at the end of a block.
     pub memory: Option<Memory>,
     /// Bytes sent and received, by node name and incarnation.
@@ -66,12 +68,27 @@ impl Traffic {
 }
 
 /// Usage of a node, as home reports it.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ReportedUsage {
+    pub handlers: Vec<HandlerName>,
     /// CPU time of its process.
     pub cpu_seconds: Option<f64>,
     /// Memory of its process.
     pub memory_bytes: Option<u64>,
+    /// The same with all pages that it shares.
+    pub resident_bytes: Option<u64>,
+}
+
+impl From<&Node> for ReportedUsage {
+    fn from(node: &Node) -> Self {
+        let of_api = node.api_cpu_seconds.unwrap_or_default();
+        Self {
+            handlers: node.handlers.clone(),
+            cpu_seconds: node.cpu_seconds.map(|seconds| seconds - of_api),
+            memory_bytes: node.memory_bytes,
+            resident_bytes: node.resident_bytes,
+        }
+    }
 }
 
 /// Reads the server's usage, if there is an API.
@@ -134,6 +151,7 @@ impl StatsReader {
             .iter()
             .flatten()
             .find(|node| node.name == NodeName::home() && node.pid != 0);
+        let home_usage = home.map(ReportedUsage::from);
         // The process ID of another machine names another process here.
         let home = home.filter(|_| is_local);
         if let Some(home) = home {
@@ -144,6 +162,7 @@ impl StatsReader {
             api_cpu_seconds: home.and_then(|home| home.api_cpu_seconds),
             is_of_side,
             reported_nodes: nodes.as_deref().map(|nodes| reported_nodes(nodes, is_of_side)),
+            home: home_usage,
             memory: None,
             bytes: nodes.as_deref().map(bytes),
             cold_starts: handlers.as_deref().map(cold_starts),
@@ -204,12 +223,8 @@ fn reported_nodes(nodes: &[Node], is_of_side: bool) -> BTreeMap<(NodeName, u64),
         .iter()
         .filter(|node| node.pid != 0 && node.name != NodeName::home())
         .filter(|node| is_of_side || node.name.machine().is_some());
-    let usage = |node: &Node| ReportedUsage {
-        cpu_seconds: node.cpu_seconds,
-        memory_bytes: node.memory_bytes,
-    };
     running
-        .map(|node| ((node.name.clone(), node.incarnation), usage(node)))
+        .map(|node| ((node.name.clone(), node.incarnation), node.into()))
         .collect()
 }
 
@@ -235,16 +250,31 @@ impl ServerStats {
 
     /// Returns the CPU time of the reported nodes since an earlier reading. That of nodes that ended in between is lost.
     fn reported_cpu_seconds_since(&self, before: &Self) -> Option<f64> {
-        let (Some(now), Some(earlier)) = (&self.reported_nodes, &before.reported_nodes) else {
+        let (Some(now), Some(_)) = (&self.reported_nodes, &before.reported_nodes) else {
             // The API did not answer. That matters only for a side, or with nodes on other machines.
             let mut known = self.reported_nodes.iter().chain(&before.reported_nodes).flatten();
             return (!self.is_of_side && known.next().is_none()).then_some(0.0);
         };
-        let used = now.iter().map(|(node, usage)| {
-            let earlier = earlier.get(node).map_or(Some(0.0), |usage| usage.cpu_seconds);
-            Some((usage.cpu_seconds? - earlier?).max(0.0))
-        });
-        used.sum()
+        now.keys()
+            .map(|node| self.node_cpu_seconds_since(before, node))
+            .sum()
+    }
+
+    /// Returns the CPU time of one reported node since an earlier reading, or since its start if that was later.
+    pub fn node_cpu_seconds_since(&self, before: &Self, node: &(NodeName, u64)) -> Option<f64> {
+        let now = self.reported_nodes.as_ref()?.get(node)?.cpu_seconds?;
+        let earlier = before.reported_nodes.as_ref()?.get(node);
+        Some((now - earlier.map_or(Some(0.0), |usage| usage.cpu_seconds)?).max(0.0))
+    }
+
+    /// Returns the CPU time of the home node alone since an earlier reading.
+    pub fn home_cpu_seconds_since(&self, before: &Self) -> Option<f64> {
+        Some((self.home.as_ref()?.cpu_seconds? - before.home.as_ref()?.cpu_seconds?).max(0.0))
+    }
+
+    /// Returns the reported nodes if this is the reading of a side.
+    pub fn nodes_of_side(&self) -> impl Iterator<Item = (&(NodeName, u64), &ReportedUsage)> {
+        self.reported_nodes.iter().filter(|_| self.is_of_side).flatten()
     }
 
     /// Returns the number of other machines on which nodes run.
@@ -328,7 +358,7 @@ mod tests {
             let node = |(name, cpu_seconds): &(&str, f64)| {
                 let usage = ReportedUsage {
                     cpu_seconds: Some(*cpu_seconds),
-                    memory_bytes: None,
+                    ..ReportedUsage::default()
                 };
                 ((NodeName::parse(name).unwrap(), 1), usage)
             };
@@ -356,7 +386,7 @@ mod tests {
         let reading = |whole_node: f64, own: Option<f64>| {
             let usage = ReportedUsage {
                 cpu_seconds: own,
-                memory_bytes: None,
+                ..ReportedUsage::default()
             };
             let node = (NodeName::parse("side-1.cart").unwrap(), 1);
             ServerStats {

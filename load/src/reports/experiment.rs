@@ -35,6 +35,9 @@ pub struct Experiment {
     pub kind: Kind,
     /// With named sides, the faults follow the comparison. Otherwise they are the whole experiment.
     pub faults: Option<FaultChoice>,
+    /// The rate for which the services of a comparison are sized.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub size_for_per_s: Option<f64>,
     pub checks: Checks,
 }
 

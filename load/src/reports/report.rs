@@ -54,6 +54,7 @@ use crate::reports::plan::{Measurement, RunPlan};
 use crate::reports::ranking::Ranking;
 use crate::reports::report::levels::Level;
 use crate::reports::scale::ScaleReport;
+use crate::reports::sizes::{ServiceUsage, Sizes};
 use crate::statistics::bottleneck::Generator;
 use crate::statistics::distribution::Distribution;
 use crate::statistics::knee::KneeReport;
@@ -130,6 +131,9 @@ pub struct Report {
     /// What replicas bring, if closed loops measured that. Its variants are the placements.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scale: Option<Box<ScaleReport>>,
+    /// The size of each service of one side, if that was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sizes: Option<Box<Sizes>>,
     /// Stats of the load generator.
     pub generator: Generator,
     /// Sampling mode of the server's traces, or `unknown`.
@@ -250,6 +254,9 @@ pub struct PlacementResult {
     pub memory_bytes: Option<u64>,
     /// Number of processes: the home node and its children.
     pub processes: Option<usize>,
+    /// What each service has used. Absent unless this is a side.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub services: Vec<ServiceUsage>,
     /// Number of other machines of the cluster on which handlers ran. Absent if there were none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub other_machines: Option<usize>,
@@ -378,6 +385,10 @@ impl PlacementResult {
             start_p50_ns: totals.start_p50_us.map(|us| us.saturating_mul(1_000)),
             memory_bytes: totals.memory_bytes,
             processes: totals.processes,
+            // If a reading is missing, so is a part of each sum.
+            services: totals
+                .services
+                .per_request(if totals.cpu_seconds.is_some() { served } else { 0 }),
             other_machines: Some(totals.other_machines).filter(|count| *count > 0),
             cores: Cores::from_totals(totals),
             operations: operations

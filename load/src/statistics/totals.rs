@@ -15,6 +15,7 @@ use crate::node::edges::TracedPeriod;
 use crate::node::query_counter::QueryCounts;
 use crate::node::server_stats::{ServerStats, Traffic};
 use crate::statistics::distribution::Distribution;
+use crate::statistics::services::ServiceTotals;
 use crate::statistics::statements::TracedStatements;
 use crate::statistics::timeline::BlockTimeline;
 use crate::statistics::traced_calls::TracedCalls;
@@ -55,6 +56,8 @@ pub struct PlacementTotals {
     pub memory_bytes: Option<u64>,
     /// Largest number of processes at these times.
     pub processes: Option<usize>,
+    /// CPU time and memory of each service, if these are the totals of a side.
+    pub services: ServiceTotals,
     /// Largest number of other machines on which nodes ran.
     pub other_machines: usize,
     /// Blocks in the order in which they ran.
@@ -209,6 +212,7 @@ impl PlacementTotals {
         self.other_machines = self.other_machines.max(after.other_machines());
         self.start_p50_us = self.start_p50_us.max(after.cold_starts.map(|(_, us)| us));
         self.other_processes.extend(after.other_processes_since(before));
+        self.services.add_cpu_time(before, after);
         self.add_memory(after);
         if let Some(traffic) = after.traffic {
             self.traffic.own += traffic.own;
@@ -221,6 +225,7 @@ impl PlacementTotals {
         if let Some(memory) = reading.memory {
             self.memory_bytes = self.memory_bytes.max(Some(memory.bytes));
             self.processes = self.processes.max(Some(memory.processes));
+            self.services.add_memory(reading);
         }
     }
 

@@ -34,6 +34,11 @@ impl Experiment {
                 "--delay needs --split, --compare or --faults; `cleave place --delay` changes the node itself"
             ));
         }
+        if self.size_for_per_s.is_some() && !self.is_comparison() {
+            return Err(invalid!(
+                "--size-for needs a comparison, such as --split or --compare, without --peak"
+            ));
+        }
 
         match self.kind {
             Kind::Verification { .. } => check_sides("--verify", &self.sides.named),
@@ -60,6 +65,7 @@ impl Experiment {
         }
 
         let is_valid = load.rates_per_s.iter().copied().all(is_rate)
+            && self.size_for_per_s.is_none_or(is_rate)
             && load.duration_ns != Some(0)
             && load.duration_ns.max(load.warmup_ns) <= Some(nanos(TIME_MAX))
             && !matches!(self.kind, Kind::Peak { factor, .. } if !is_factor(factor));

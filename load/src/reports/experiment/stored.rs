@@ -130,6 +130,7 @@ impl Experiment {
         sides.replicas = sides.replicas.take().or(earlier.sides.replicas);
         sides.compares_policies |= earlier.sides.compares_policies;
         self.faults = self.faults.take().or(earlier.faults);
+        self.size_for_per_s = self.size_for_per_s.or(earlier.size_for_per_s);
 
         // A threshold can name a side.
         let has_same_sides = sides.named == earlier.sides.named && sides.split == earlier.sides.split;

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::reports::diff::RunDiff;
 use crate::reports::faults::FaultReport;
-use crate::reports::scale;
+use crate::reports::{scale, sizes};
 
 impl Report {
     /// Returns the result in a few sentences, with which every format begins.
@@ -81,6 +81,7 @@ impl Report {
                 .collect(),
             sentences: of_checks
                 .into_iter()
+                .chain(self.sizes.as_ref().and_then(|sizes| sizes.sentence()))
                 .chain(changed)
                 .chain(format::sentences(&self.notes))
                 .chain(result)
@@ -164,6 +165,12 @@ impl Report {
             (None, None) => Vec::from_iter(self.leading_section()),
         };
 
+        if let Some(sizes) = &self.sizes {
+            // The user has asked for these, so they take the room on the screen.
+            details.splice(0..0, sizes.details().into_iter().chain(sections));
+            sections = vec![sizes.section()];
+        }
+
         details.extend(self.detail_sections());
         sections.extend(details.into_iter().map(Section::into_detail));
         sections
@@ -192,6 +199,7 @@ impl Report {
         }
         sections.extend(loads::sections(self));
         sections.push(placements::section(self));
+        sections.extend(sizes::usage_section(self));
         sections.extend(
             self.placements
                 .iter()

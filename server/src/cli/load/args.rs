@@ -159,6 +159,13 @@ pub struct LoadArgs {
     #[arg(long, value_name = "D")]
     delay: Option<Delay>,
 
+    /// Calculate the cores and replicas of each service for so many requests per second.
+    ///
+    /// After a comparison, its last side is measured alone with the scenario's own mix, as near to this rate as the
+    /// machine allows
+    #[arg(long, value_name = "RATE", value_parser = rate)]
+    size_for: Option<f64>,
+
     /// Find the highest rate at which each placement of --compare meets --slo
     #[arg(long, requires = "slo", requires = "compare", conflicts_with = "baseline")]
     find_knee: bool,
@@ -248,7 +255,7 @@ fn with_heading(arg: Arg) -> Arg {
             arg.help_heading("Experiments")
         }
         "delay" | "focus" | "find-knee" | "slo" | "visits" | "fault-handlers" | "operations"
-        | "compare-policies" => arg.help_heading("Settings of experiments"),
+        | "compare-policies" | "size-for" => arg.help_heading("Settings of experiments"),
         "threshold" | "baseline" | "tolerance" | "details" | "json" | "html" | "junit" | "markdown"
         | "progress" | "name" | "no-save" | "runs-dir" => arg.help_heading("Results"),
         _ => arg,
@@ -295,6 +302,7 @@ impl LoadArgs {
                 kinds,
                 handlers: self.fault_handlers,
             }),
+            size_for_per_s: self.size_for,
             checks: self.checks.into(),
         };
 

@@ -94,6 +94,10 @@ pub(crate) struct CompareArgs {
     #[arg(long)]
     faults: bool,
 
+    /// Also calculate the cores and replicas of each service for so many requests per second
+    #[arg(long, value_name = "RATE", value_parser = rate)]
+    size_for: Option<f64>,
+
     /// Delay of each packet between handlers, such as 1ms
     #[arg(long, value_name = "D")]
     delay: Option<Delay>,
@@ -398,6 +402,7 @@ impl CompareArgs {
             },
             kind: Kind::Steady,
             faults: self.faults.then(FaultChoice::default),
+            size_for_per_s: self.size_for,
             checks: Checks {
                 baseline: self.baseline,
                 ..Checks::default()

@@ -114,6 +114,7 @@ fn experiment(
         },
         kind: kind(request, options)?,
         faults: faults(options)?,
+        size_for_per_s: options.value("size-for", values::rate)?,
         checks: checks(request, options)?,
     };
 

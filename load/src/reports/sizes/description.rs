@@ -1,0 +1,284 @@
+//! Describes the services for people. Every calculated figure follows a `≈`, and no measured one does.
+
+use cleave_report::document::{Section, Table};
+use cleave_report::format::{self, list, plural, whole_percent};
+
+use super::{Cap, Obstacle, ServiceSize, Sizes};
+use crate::reports::report::Report;
+
+const UNKNOWN: &str = "not known";
+const SERVICE: (&str, &str) = (
+    "service",
+    "A process with its replicas, named after its handlers. `rest` has the handlers that stay together, and `all` is \
+     the monolith.",
+);
+const CPU_TIME: (&str, &str) = (
+    "#CPU time",
+    "Its measured CPU time, divided by all requests, also those that do not use it.",
+);
+
+impl Sizes {
+    /// Returns the answer in one sentence, if a rate was named.
+    pub fn sentence(&self) -> Option<String> {
+        let rate_per_s = self.rate_per_s?;
+        let need = format!(
+            "For {} requests/s, {} needs {} cores at {} utilization",
+            rate(rate_per_s),
+            self.side,
+            calculated(format::ratio(self.cores()?)),
+            whole_percent(self.utilization)
+        );
+        Some(match self.cap().filter(|cap| cap.rate_per_s < rate_per_s) {
+            Some(cap) => format!("{need}, but {}.", cap.clause()),
+            None => format!("{need}."),
+        })
+    }
+
+    /// Returns the table of the services.
+    pub fn section(&self) -> Section {
+        let mut columns = vec![
+            SERVICE,
+            CPU_TIME,
+            (
+                "#memory",
+                "The measured memory of one replica, with the pages that it shares with other processes here.",
+            ),
+        ];
+        if self.rate_per_s.is_some() {
+            columns.extend([
+                (
+                    "#cores",
+                    "Calculated: the CPU time per request, times the rate, divided by the utilization.",
+                ),
+                (
+                    "#replicas",
+                    "Calculated: one for each core, if the service can have replicas.",
+                ),
+            ]);
+        }
+        columns.push(("limited by", "Why replicas do not help, or may not."));
+
+        let mut table = Table::new(&columns);
+        for service in &self.services {
+            table.row(self.row(service));
+        }
+
+        let measured = format!("measured at {}/s", rate(self.measured_per_s));
+        let heading = match self.rate_per_s {
+            Some(named) => format!(
+                "Size for {} requests/s ({measured}; ≈ is calculated)",
+                rate(named)
+            ),
+            None => format!("Services of {}, {measured}", self.side),
+        };
+        Section::with_table(&heading, table)
+    }
+
+    fn row(&self, service: &ServiceSize) -> Vec<String> {
+        let measured = &service.measured;
+        let mut cells = vec![
+            Some(measured.name.clone()),
+            measured.cpu_seconds_per_request.map(cpu_time),
+            measured.resident_bytes.map(format::size),
+        ];
+        if self.rate_per_s.is_some() {
+            cells.push(service.cores.map(format::ratio).map(calculated));
+            cells.push(service.replicas.map(calculated));
+        }
+
+        let mut labels: Vec<&str> = service.obstacles.iter().map(Obstacle::label).collect();
+        labels.sort_unstable();
+        labels.dedup();
+        cells.push(Some(labels.join(", ")));
+        cells.into_iter().map(or_unknown).collect()
+    }
+
+    /// Says what cannot be replicated and why, and whether that caps the rate.
+    pub fn obstacles(&self) -> Vec<String> {
+        let obstacles = self.services.iter().flat_map(|service| &service.obstacles);
+        let overload = self.overloaded_per_s.map(|tried| {
+            format!(
+                "On this machine, {} did not keep up with {} requests/s.",
+                self.side,
+                rate(tried)
+            )
+        });
+        obstacles
+            .map(Obstacle::sentence)
+            .chain(self.cap_sentence())
+            .chain(overload)
+            .collect()
+    }
+
+    fn cap_sentence(&self) -> Option<String> {
+        let rate_per_s = self.rate_per_s?;
+        let Some(cap) = self.cap() else {
+            return Some("Whether that caps the rate is not known.".to_owned());
+        };
+
+        let clause = cap.clause();
+        Some(if cap.rate_per_s >= rate_per_s {
+            format!("Their CPU time allows the rate: {clause}.")
+        } else if cap.is_of_instance {
+            format!("That caps the rate: {clause}. More cores do not help.")
+        } else {
+            let cores = cap.cores as f64 * rate_per_s / cap.rate_per_s;
+            format!(
+                "That caps the rate: {clause}. The home node needs a machine with {} cores.",
+                calculated(cores.ceil())
+            )
+        })
+    }
+
+    /// Says where the figures come from, and what they leave out.
+    pub fn method(&self) -> Vec<String> {
+        let requests = plural(self.requests, "request", "requests");
+        let measured = rate(self.measured_per_s);
+        let mut sentences = match self.rate_per_s {
+            None => vec![format!(
+                "The figures are from {requests} of the comparison at {measured}/s, where idle work and tracing inflate \
+                 the CPU time. --size-for RATE measures near that rate, and calculates cores and replicas."
+            )],
+            Some(_) => vec![format!(
+                "CPU time and memory are from {requests} of the scenario's own mix, which {} served alone at \
+                 {measured}/s. Cores grow in proportion to the rate, and are like those of this machine. Memory is not \
+                 extrapolated, and database servers are not sized.",
+                self.side
+            )],
+        };
+
+        sentences.push(
+            "All handlers ran outside of the home node, as replicas must. Those that you leave on it need less CPU \
+             time, because their requests cross no socket."
+                .to_owned(),
+        );
+        sentences.push(
+            "Replicas also break a handler that keeps state in its instances; `cleave load --verify` looks for that."
+                .to_owned(),
+        );
+        sentences
+    }
+
+    /// Returns the parts that follow the table, for a document without places of its own for them.
+    pub(crate) fn details(&self) -> [Section; 2] {
+        [
+            Section::with_paragraphs("What cannot be replicated", self.obstacles()),
+            Section::with_paragraphs("How the size was found", self.method()),
+        ]
+    }
+}
+
+impl Cap<'_> {
+    fn clause(&self) -> String {
+        let services = list(&self.services);
+        let highest = calculated(rate(self.rate_per_s));
+        if self.is_of_instance {
+            return format!("the one instance of {services} serves up to {highest}/s");
+        }
+
+        let verb = if self.services.len() == 1 { "serves" } else { "serve" };
+        let cores = plural(self.cores as u64, "core", "cores");
+        format!("{services} {verb} up to {highest}/s on this machine's {cores}")
+    }
+}
+
+impl Obstacle {
+    fn label(&self) -> &'static str {
+        match self {
+            Self::Home => "one home node",
+            Self::Sqlite { .. } => "SQLite",
+            Self::PossiblySqlite { .. } => "possibly SQLite",
+            Self::DataFolder { .. } => "data folder",
+            Self::SingleInstance { .. } => "one instance",
+            Self::OrderKeys { .. } => "order keys",
+        }
+    }
+
+    fn sentence(&self) -> String {
+        match self {
+            Self::Home => {
+                "The home node has the ingress, the state and the queues, and cannot be replicated."
+                    .to_owned()
+            }
+            Self::Sqlite { handler } => format!(
+                "{handler} uses SQLite, so its process stays on the machine of the home node, where replicas add no \
+                 cores. Postgres would free it."
+            ),
+            Self::PossiblySqlite { handler } => format!(
+                "{handler} imports both SQLite and Postgres. If one of its databases has no `url`, its process stays on \
+                 the machine of the home node."
+            ),
+            Self::DataFolder { handler } => format!(
+                "{handler} has a data folder, so it has one instance, on the machine of the home node, and its process \
+                 has no replicas."
+            ),
+            Self::SingleInstance { handler } => format!(
+                "{handler} is limited to one instance. Each replica would have another one, without the state of the \
+                 first."
+            ),
+            Self::OrderKeys { handler, queue } => format!(
+                "{handler} gets messages with order keys from the queue {queue}. Those of one key wait for each other, \
+                 so replicas help only with many keys."
+            ),
+        }
+    }
+}
+
+/// Returns the measured CPU time and memory of the services of all sides, if the report has any.
+pub(crate) fn usage_section(report: &Report) -> Option<Section> {
+    let mut table = Table::new(&[
+        ("placement", "The side of the comparison."),
+        SERVICE,
+        CPU_TIME,
+        ("#share", "Its part of the CPU time of the side."),
+        (
+            "#memory",
+            "The measured memory of its replicas. A page that processes share is divided among them.",
+        ),
+    ]);
+    for side in &report.placements {
+        for service in &side.services {
+            let cells = [
+                Some(side.name.clone()),
+                Some(service.name.clone()),
+                service.cpu_seconds_per_request.map(cpu_time),
+                side.cpu_share_of(&service.handlers).map(whole_percent),
+                service.memory_bytes.map(format::size),
+            ];
+            table.row(cells.map(or_unknown));
+        }
+    }
+
+    let mix = if report.focus().is_some() {
+        "These requests are mostly those that use the moved handlers. "
+    } else {
+        ""
+    };
+    let remark = format!(
+        "{mix}The home node serves all sides, and is part of none. --size-for RATE measures it too, with the scenario's \
+         own mix, and calculates cores and replicas."
+    );
+    let section = Section::with_table("CPU time and memory of each service", table).introduced_by([remark]);
+    let has_services = report.placements.iter().any(|side| !side.services.is_empty());
+    has_services.then_some(section)
+}
+
+fn calculated(figure: impl std::fmt::Display) -> String {
+    format!("≈{figure}")
+}
+
+fn cpu_time(seconds: f64) -> String {
+    format::duration_f64(seconds * 1e9)
+}
+
+fn rate(per_s: f64) -> String {
+    if per_s < 10.0 {
+        format::round_number(per_s)
+    } else {
+        format::count(per_s.round() as u64)
+    }
+}
+
+fn or_unknown(text: Option<String>) -> String {
+    text.unwrap_or_else(|| UNKNOWN.to_owned())
+}

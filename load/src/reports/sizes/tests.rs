@@ -1,0 +1,137 @@
+//! Tests of the calculation, and of what a reader is told about it.
+
+use super::*;
+use crate::reports::report::{Report, SCHEMA};
+
+fn name(text: &str) -> HandlerName {
+    text.parse().unwrap()
+}
+
+fn usage(service: &str, handlers: &[&str], cpu_ms: f64) -> ServiceUsage {
+    ServiceUsage {
+        name: service.to_owned(),
+        handlers: handlers.iter().copied().map(name).collect(),
+        processes: 1,
+        cpu_seconds_per_request: Some(cpu_ms / 1e3),
+        memory_bytes: Some(10_000_000),
+        resident_bytes: Some(30_000_000),
+    }
+}
+
+/// A request needs 0.25 ms on the home node, 1 ms in the rest and 4 ms in `reports`. The machine has four cores.
+fn sizes(rate_per_s: Option<f64>, obstacle: Option<Obstacle>) -> Sizes {
+    let obstacles = Vec::from_iter([Obstacle::Home].into_iter().chain(obstacle));
+    let usages = [
+        usage(HOME, &[], 0.25),
+        usage("rest", &["stock", "web"], 1.0),
+        usage("reports", &["reports"], 4.0),
+    ];
+    Sizes {
+        side: "reports-apart".to_owned(),
+        rate_per_s,
+        utilization: UTILIZATION,
+        measured_per_s: 200.0,
+        requests: 800,
+        overloaded_per_s: None,
+        machine_cores: Some(4),
+        services: usages
+            .map(|usage| ServiceSize::new(usage, &obstacles, rate_per_s))
+            .into(),
+    }
+}
+
+fn replicas(sizes: &Sizes) -> Vec<u32> {
+    sizes
+        .services
+        .iter()
+        .filter_map(|service| service.replicas)
+        .collect()
+}
+
+fn words(text: &str) -> String {
+    Vec::from_iter(text.split_whitespace()).join(" ")
+}
+
+#[test]
+fn screen_marks_what_is_calculated() {
+    let report = Report {
+        schema: SCHEMA,
+        sizes: Some(Box::new(sizes(Some(1_000.0), None))),
+        ..Report::default()
+    };
+    let screen = words(&report.to_document().to_screen());
+    for expected in [
+        "For 1,000 requests/s, reports-apart needs ≈8.75 cores at 60 % utilization.",
+        "Size for 1,000 requests/s (measured at 200/s; ≈ is calculated)",
+        "home 250 µs 30.0 MB ≈0.42 ≈1 one home node",
+        "rest 1.00 ms 30.0 MB ≈1.67 ≈2",
+        "reports 4.00 ms 30.0 MB ≈6.67 ≈7",
+    ] {
+        assert!(screen.contains(expected), "{expected}\n{screen}");
+    }
+
+    let read = Report::from_json(report.to_json().as_bytes()).unwrap();
+    assert_eq!(read.to_document(), report.to_document());
+}
+
+#[test]
+fn replicas_stay_within_the_limit_of_a_placement() {
+    assert_eq!(
+        replicas(&sizes(Some(100_000.0), None)),
+        [1, REPLICAS_MAX, REPLICAS_MAX]
+    );
+}
+
+#[test]
+fn sqlite_shares_the_cores_of_the_home_node() {
+    let handler = name("stock");
+    let with_sqlite = |rate_per_s| {
+        let handler = handler.clone();
+        sizes(Some(rate_per_s), Some(Obstacle::Sqlite { handler }))
+    };
+    assert_eq!(replicas(&with_sqlite(1_000.0)), [1, 1, 7]);
+
+    let cap = "home and rest serve up to ≈1,920/s on this machine's 4 cores";
+    let said = |rate_per_s| with_sqlite(rate_per_s).obstacles().pop().unwrap();
+    assert_eq!(said(1_000.0), format!("Their CPU time allows the rate: {cap}."));
+    assert_eq!(
+        said(3_000.0),
+        format!("That caps the rate: {cap}. The home node needs a machine with ≈7 cores.")
+    );
+    assert!(
+        with_sqlite(3_000.0)
+            .sentence()
+            .unwrap()
+            .ends_with(&format!("but {cap}."))
+    );
+}
+
+#[test]
+fn one_instance_has_one_core() {
+    let handler = name("reports");
+    let sizes = sizes(Some(1_000.0), Some(Obstacle::DataFolder { handler }));
+    assert_eq!(replicas(&sizes), [1, 2, 1]);
+    assert_eq!(
+        sizes.obstacles().pop().unwrap(),
+        "That caps the rate: the one instance of reports serves up to ≈150/s. More cores do not help."
+    );
+}
+
+#[test]
+fn nothing_is_calculated_without_a_rate() {
+    let sizes = sizes(None, None);
+    assert_eq!((sizes.sentence(), sizes.cores()), (None, None));
+    assert_eq!(sizes.section().table.unwrap().columns.len(), 4);
+    assert_eq!(sizes.obstacles().len(), 1);
+}
+
+#[test]
+fn share_of_a_cut_is_that_of_its_process() {
+    let side = PlacementResult {
+        cpu_seconds_per_request: Some(0.004),
+        services: vec![usage("rest", &["web"], 3.0), usage("a+b", &["a", "b"], 1.0)],
+        ..PlacementResult::default()
+    };
+    assert_eq!(side.cpu_share_of(&[name("a"), name("b")]), Some(0.25));
+    assert_eq!(side.cpu_share_of(&[name("c")]), None);
+}
