@@ -1,4 +1,4 @@
-//! Says whether a split is worth making, for modules, handlers and services alike. Pure.
+//! Says whether a split is worth making, for the modules and services of other systems. Pure.
 //!
 //! A `Profile` has the facts about all parts of a system, and a `Side` those about the parts that would move. `verdict`
 //! has the rules, `work` lists what must be untangled, and `distance` orders the splits by that.
@@ -14,12 +14,12 @@ use cleave_protocol::api::advice::{CalledFunction, SourceModule, TableAccess, Us
 use cleave_protocol::api::predictions::CallLoop;
 
 pub(crate) use self::distance::{Distance, rank};
-pub(crate) use self::verdict::{share, the_tables, written_across};
+pub(crate) use self::verdict::{the_tables, written_across};
 
 /// Stands for all middleware as the user of a table.
 pub(crate) const MIDDLEWARE: &str = "(middleware)";
 
-/// A module, a handler, a service, or the rest of a service.
+/// A module, a service, or the rest of a service.
 #[derive(Debug, Default)]
 pub(crate) struct Part {
     /// True if it could be split off.

@@ -1,9 +1,10 @@
 //! `Distance`: how much must be untangled before a split, and which split is the nearest.
 //!
-//! Only counts decide the order, so a busy machine cannot change it.
+//! The gain of a split counts only in large steps, so that noise in the times rarely changes the order.
 
 use std::cmp::Reverse;
 
+use cleave_load::reports::verdict::gain::SHARE_MIN;
 use cleave_protocol::api::advice::{SplitVerdict, WorkCause, WorkItem};
 use cleave_protocol::api::predictions::RankedBoundary;
 use cleave_report::format::{list, plural};
@@ -27,9 +28,11 @@ struct Rank {
     is_not_worthwhile: bool,
     is_group: bool,
     is_unjudged: bool,
+    is_nearly_nothing: bool,
     is_core: bool,
-    /// True if even a module without tangles would be no service.
-    is_pointless: bool,
+    is_nearly_everything: bool,
+    /// In steps of the least gain. Of the splits that need work first, it only says which have any.
+    gain: Reverse<u64>,
     has_no_table: bool,
     verdict: SplitVerdict,
     /// In thousandths: the distance for each own table, or for a candidate without tables the calls for each request.
@@ -100,12 +103,15 @@ pub(crate) fn rank<'p>(splits: &mut [RankedBoundary], side: impl Fn(&[String]) -
             }
             SplitVerdict::Library | SplitVerdict::TooLittleRecorded => 0,
         };
+        let gain = (side.gain() / SHARE_MIN) as u64;
         Some(Rank {
             is_not_worthwhile: !advice.is_worthwhile,
             is_group: row.names.len() > 1,
             is_unjudged: advice.verdict > SplitVerdict::Entangled,
+            is_nearly_nothing: side.why_nearly_nothing(advice).is_some(),
             is_core: side.is_core(advice),
-            is_pointless: side.why_pointless(advice).is_some(),
+            is_nearly_everything: side.why_nearly_everything(advice).is_some(),
+            gain: Reverse(if advice.is_worthwhile { gain } else { gain.min(1) }),
             has_no_table: advice.tables.is_empty(),
             verdict: advice.verdict,
             cost,

@@ -1,12 +1,13 @@
 //! The rules of a verdict. The first one that applies decides, and `docs/reference/recording.md` states them all.
 //!
-//! They use only counts, and no time.
+//! Counts decide what is entangled. The time of a module only speaks for it, through the gain that measured cuts have too.
 
 use std::collections::BTreeSet;
 
+use cleave_load::reports::verdict::gain::Shares;
 use cleave_load::statistics::statements::LOOP_MIN;
 use cleave_protocol::api::advice::{CalledFunction, SplitAdvice, SplitVerdict};
-use cleave_report::format::{count, list, noun, plural};
+use cleave_report::format::{count, list, noun, plural, whole_percent};
 
 use super::{MIDDLEWARE, Part, Profile, Side};
 
@@ -77,7 +78,8 @@ impl Side<'_> {
             (SplitVerdict::Entangled, self.tangle_of_data(&facts)),
             (SplitVerdict::Entangled, self.tangle_of_calls(&facts)),
             (SplitVerdict::TooLittleRecorded, self.why_uncounted()),
-            (SplitVerdict::Candidate, self.why_pointless(&facts)),
+            (SplitVerdict::Candidate, self.why_nearly_everything(&facts)),
+            (SplitVerdict::Candidate, self.why_nearly_nothing(&facts)),
         ];
 
         match objections
@@ -275,30 +277,48 @@ impl Side<'_> {
         self.requests_with_statements() as f64 / self.profile.requests.max(1) as f64
     }
 
-    pub(super) fn why_pointless(&self, facts: &SplitAdvice) -> Option<String> {
+    /// Returns what its time gains, by the rule for measured cuts. It is 0 if that rule sees no gain.
+    pub(super) fn gain(&self) -> f64 {
+        let shares = Shares {
+            time: self.time_share(),
+            spared: 1.0 - self.request_share(),
+        };
+        if shares.why_no_gain().is_none() { shares.gain() } else { 0.0 }
+    }
+
+    pub(super) fn why_nearly_nothing(&self, facts: &SplitAdvice) -> Option<String> {
+        if self.gain() > 0.0 {
+            return None;
+        }
+
+        let time = whole_percent(facts.time_share);
         if self.request_share() < self.profile.request_share_min() {
             // Rounding up could reach the limit.
             let percent = self.request_share() * 100.0;
             let is_near = percent.round() >= self.profile.request_share_min() * 100.0;
             let percent = if is_near { percent.floor() } else { percent };
             return Some(format!(
-                "only {} of the requests would use it",
-                share(percent.max(0.1) / 100.0)
+                "only {} of the requests would use it, for {time} of the time",
+                whole_percent(percent.max(0.1) / 100.0)
             ));
         }
 
-        let served = self.share_of(|part| part.operations.values().sum::<u64>() as f64);
+        // Such a module is a static page, a form, or the client of another server.
+        let others_have_data = self.profile.tables.iter().any(|table| table.owner.is_some());
+        (self.profile.is_recorded && others_have_data && facts.tables.is_empty())
+            .then(|| format!("it owns no table, and has {time} of the time"))
+    }
+
+    pub(super) fn why_nearly_everything(&self, facts: &SplitAdvice) -> Option<String> {
         // One busy module is a good service, but a group that serves most requests is the application.
         let served_max = if self.members.len() == 1 { NEARLY_ALL_REQUESTS } else { MOST };
-        if served >= Some(served_max) || facts.code_share >= Some(MOST) {
-            return Some("it is nearly the whole application".to_owned());
+        let served = self.share_of(|part| part.operations.values().sum::<u64>() as f64);
+        if let Some(served) = served.filter(|served| *served >= served_max) {
+            return Some(format!("{} of the requests begin in it", whole_percent(served)));
         }
 
-        // Such a module is a static page, or the client of another server.
-        let others_have_data = self.profile.tables.iter().any(|table| table.owner.is_some());
-        let has_job = facts.operations.iter().any(|name| name.starts_with(JOB));
-        (self.profile.is_recorded && others_have_data && facts.tables.is_empty() && !has_job)
-            .then(|| "it has no table and no job of its own".to_owned())
+        let code = facts.code_share.filter(|code| *code >= MOST)?;
+        Some(format!("it has {} of the code", whole_percent(code)))
     }
 }
 
@@ -315,13 +335,14 @@ fn what_moves(facts: &SplitAdvice, request_share: f64) -> String {
     ];
 
     let moved = counts.into_iter().filter(|(count, ..)| *count > 0);
-    let moved = Vec::from_iter(moved.map(|(count, one, many)| plural(count as u64, one, many)));
-    let used = format!("{} of the requests use it", share(request_share));
-    if moved.is_empty() {
-        used
-    } else {
-        format!("{used}, and it has {}", list(&moved))
-    }
+    let moved = moved.map(|(count, one, many)| plural(count as u64, one, many));
+    let time = format!("{} of the time", whole_percent(facts.time_share));
+    let moved: Vec<String> = moved.chain([time]).collect();
+    format!(
+        "{} of the requests use it, and it has {}",
+        whole_percent(request_share),
+        list(&moved)
+    )
 }
 
 /// Names tables without their schema: `the tables posts and users`.
@@ -343,15 +364,6 @@ pub(super) fn some_of(names: impl IntoIterator<Item = impl ToString>) -> String 
         names.push(format!("{} more", others.len()));
     }
     list(&names)
-}
-
-/// Formats a share in whole percent.
-pub(crate) fn share(share: f64) -> String {
-    if share > 0.0 && share < 0.005 {
-        "<1 %".to_owned()
-    } else {
-        format!("{:.0} %", share.abs() * 100.0)
-    }
 }
 
 #[cfg(test)]

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use cleave_protocol::api::advice::{SplitAdvice, SplitVerdict, WorkCause, WorkItem};
 use cleave_protocol::api::predictions::{Prediction, RankedBoundary};
 use cleave_report::document::{Cell, MapModule, ModuleMap, Section, Table, Tone};
-use cleave_report::format::{count, plural, ratio, truncated};
+use cleave_report::format::{count, plural, ratio, truncated, whole_percent};
 
 use super::{CHANGES_MOST, ITS_P50, UNKNOWN, range};
-use crate::advice::share;
 use crate::headline::{is_rough, names, verdict};
 use crate::systems::list;
 
@@ -53,17 +52,17 @@ const REQUESTS: Column = (
     |split| number(split.advice.requests as usize),
 );
 const TIME: Column = ("#time", "Its share of the time of all requests.", |split| {
-    (split.advice.requests > 0).then(|| share(split.advice.time_share).into())
+    (split.advice.requests > 0).then(|| whole_percent(split.advice.time_share).into())
 });
 const CODE: Column = (
     "#code",
     "Its share of the lines of code of all modules.",
-    |split| Some(share(split.advice.code_share?).into()),
+    |split| Some(whole_percent(split.advice.code_share?).into()),
 );
 const COMMITS: Column = (
     "#own commits",
     "The share of its commits that touch no other module.",
-    |split| Some(share(split.advice.own_commit_share?).into()),
+    |split| Some(whole_percent(split.advice.own_commit_share?).into()),
 );
 const ROUTES: Column = (
     "#routes",
@@ -310,7 +309,7 @@ pub(super) fn map(prediction: &Prediction) -> Option<ModuleMap> {
             .unwrap_or_default();
         let module = MapModule {
             name: name.clone(),
-            caption: format!("{}{verdict}", share(time_share)),
+            caption: format!("{}{verdict}", whole_percent(time_share)),
             size: time_share,
             tone: advice.map_or(Tone::Plain, tone),
         };

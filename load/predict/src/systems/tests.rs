@@ -214,10 +214,10 @@ fn ranking_names_the_best_boundaries_and_what_ties_them() {
             .chain(MONOLITH.iter().copied()),
     );
     let shop = predict(&traces(0..30, &lines), r#"{"call_cost_ns": 100000}"#).unwrap();
-    // First the candidate with a table, then the one without, then the group, and last the reader of that table.
+    // First the candidate with most of the time, then the one with a table, then the group, and last the reader of that table.
     assert_eq!(
         ranked(&shop.splits),
-        ["orders 400", "mail 0", "billing+orders 100", "billing 300"]
+        ["mail 0", "orders 400", "billing+orders 100", "billing 300"]
     );
     assert_eq!(shop.cycles, [["billing", "orders"]]);
     let found = &shop.loops[0];

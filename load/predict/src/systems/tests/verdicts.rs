@@ -1,6 +1,7 @@
 //! Each rule of a verdict, on both sides of its limit. `cart` serves one of two equal routes, and owns four tables.
 
 mod estimates;
+mod gains;
 mod layers;
 mod libraries;
 mod places;
@@ -132,18 +133,18 @@ fn own_middleware_reads_a_table_that_common_middleware_reads_too() {
 
 #[test]
 fn nearly_nothing_and_nearly_everything_are_no_headline() {
-    let ranking = rank(&[(10, route("cart", 9_601, &[])), (240, route("blog", 401, &[]))]);
+    let ranking = rank(&[(10, route("cart", 401, &[])), (240, route("blog", 401, &[]))]);
     assert_eq!(
         ranking.headline,
-        "No module is worth a service of its own. Closest: blog, but it is nearly the whole application."
+        "No module is worth a service of its own. Closest: blog, but 96 % of the requests begin in it."
     );
 
     let reasons = Vec::from_iter(ranking.splits.into_iter().map(|row| row.advice.unwrap().reason));
     assert_eq!(
         reasons,
         [
-            "it is nearly the whole application",
-            "only 4 % of the requests would use it"
+            "96 % of the requests begin in it",
+            "only 4 % of the requests would use it, for 4 % of the time"
         ]
     );
 }
@@ -228,17 +229,17 @@ fn headline_names_the_tables_that_its_candidate_shares() {
 }
 
 #[test]
-fn nearest_split_and_order_do_not_depend_on_times() {
+fn nearest_of_the_splits_with_a_gain_has_the_least_work() {
     let uses =
         |texts: &[&str]| Vec::from_iter(texts.iter().zip(10..).map(|(text, id)| statement(id, 2, text)));
     let cart = uses(&["DELETE FROM blog_3", "DELETE FROM blog_4", "SELECT 1 FROM news_3"]);
     let news = uses(&["DELETE FROM blog_3", "DELETE FROM blog_4", "DELETE FROM blog_5"]);
 
-    for (short, long) in [(401, 900_001), (900_001, 401)] {
+    for (of_cart, of_others) in [(6_001, 9_001), (27_001, 9_001)] {
         let ranking = rank(&[
-            (10, route("cart", short, &cart)),
-            (30, route("blog", long, &[])),
-            (20, route("news", long, &news)),
+            (10, route("cart", of_cart, &cart)),
+            (30, route("blog", of_others, &[])),
+            (20, route("news", of_others, &news)),
         ]);
 
         assert_eq!(

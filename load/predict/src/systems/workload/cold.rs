@@ -4,11 +4,10 @@
 use std::collections::HashMap;
 
 use cleave_common::statistics::MARGIN;
-use cleave_report::format::plural;
+use cleave_report::format::{plural, whole_percent};
 use cleave_spans::service_calls::Name;
 
 use super::{Request, Workload};
-use crate::advice::share;
 
 impl Workload {
     /// Keeps them if no others can stand for them.
@@ -47,7 +46,7 @@ impl Workload {
             format!(
                 "{} took {} of the time. Repeat rare requests.",
                 plural(cold().count() as u64, "cold request", "cold requests"),
-                share(of_time)
+                whole_percent(of_time)
             )
         })
     }
