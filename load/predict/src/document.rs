@@ -1,5 +1,6 @@
 //! Describes a prediction or a ranking for people. One screen has the answer, and the details follow.
 
+mod handlers;
 mod verdicts;
 
 use cleave_protocol::api::predictions::{
@@ -8,6 +9,7 @@ use cleave_protocol::api::predictions::{
 use cleave_report::document::{Bar, BarGroup, Cell, Document, Section, Table, Tone};
 use cleave_report::format::{capitalized, count, duration, percent, plural, ratio};
 
+pub(crate) use self::handlers::time_share;
 use crate::assumptions::Assumed;
 use crate::headline;
 use crate::systems::{lacks, list};
@@ -76,7 +78,10 @@ pub fn describe(prediction: &Prediction) -> Document {
         placement,
     ];
 
-    let first = best_merges.into_iter().chain(verdicts::sections(prediction));
+    let first = best_merges
+        .into_iter()
+        .chain(handlers::sections(prediction))
+        .chain(verdicts::sections(prediction));
     let verdict = prediction
         .advice
         .iter()
@@ -202,8 +207,8 @@ fn summary(prediction: &Prediction) -> Vec<String> {
         .filter(|reason| !prediction.headline.contains(*reason));
 
     // The verdicts and the work list have the obstacles of a split.
-    let is_only_split =
-        prediction.advice.is_some() || (prediction.merges.is_empty() && !prediction.splits.is_empty());
+    let has_verdicts = prediction.splits.iter().any(|row| row.advice.is_some());
+    let is_only_split = prediction.advice.is_some() || (prediction.merges.is_empty() && has_verdicts);
     let findings = prediction.findings.iter().filter(|_| !is_only_split);
     measured
         .into_iter()
@@ -451,7 +456,7 @@ fn edges(prediction: &Prediction) -> Option<Section> {
         ),
         (
             "#overhead",
-            "The median of the client time minus the server time.",
+            "The median time of a call without the work of the callee. For handlers, it includes copying the values.",
         ),
         (
             "#transport",

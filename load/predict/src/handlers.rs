@@ -6,6 +6,7 @@
 
 mod costs;
 mod estimate;
+mod facts;
 mod idle;
 mod places;
 mod queueing;

@@ -2,7 +2,8 @@
 //!
 //! The `engine` replays traced requests with other costs for some calls. These costs come from the measured stages of
 //! `handlers`, or from the spans of other `systems`. All that is not measured stands in `assumptions`. `advice` judges
-//! each split by rules. `headline` and `document` put the result into words.
+//! the splits of other systems; those of handlers are judged by measurements, in `cleave-load`. `headline` and
+//! `document` put the result into words.
 //!
 //! To see how:
 //! - a call gets its cost: `handlers/estimate.rs` for handlers, `systems/prices.rs` for other systems.

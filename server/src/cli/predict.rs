@@ -68,12 +68,12 @@ or module of that name in the node's stored traces. --traces reads such traces f
 --run sends the same requests to the current and to the predicted placement, and reports the error of the prediction.
 
 EXAMPLES:
-  cleave predict                                   which handler is worth a process of its own
+  cleave predict                                   what the split of each handler would cost
   cleave predict --split checkout                  checkout in a process of its own, the rest as it is
   cleave predict --split checkout,cart --run       two more processes; also measure them
   cleave predict --placement apart+uds             one process per handler, connected by Unix sockets
   cleave predict --placement groups.toml --json    a file with a [placement] section
-  cleave predict --processes 3 --output best.toml  the best placement for three processes, for `cleave place`
+  cleave predict --processes 3 --output best.toml  three processes with the fewest calls, for `cleave place`
   cleave predict --traces traces/                  which merge saves most, and which module is worth splitting off
   cleave predict --traces traces/ --merge search,geo
   cleave predict --traces traces/ --split billing,tax --merge billing,tax
@@ -132,7 +132,7 @@ pub struct PredictArgs {
     #[arg(long, value_name = "together|apart|FILE")]
     placement: Option<String>,
 
-    /// Propose the best placement of the handlers for this number of processes, including the home node
+    /// Propose the placement with the fewest remote calls for this number of processes, including the home node
     #[arg(long, value_name = "N", conflicts_with_all = ["split", "merge", "placement", "run", "rate", "duration", "warmup", "target", "scenario"], value_parser = clap::value_parser!(u16).range(1..))]
     processes: Option<u16>,
 

@@ -82,6 +82,11 @@ fn proposes_a_placement(home: &Home) {
         .find(|row| row["names"] == report["placement"]["groups"][0])
         .expect("the proposal is ranked");
     assert!(splits.iter().all(|row| calls(row) >= calls(proposed)), "{report}");
+    assert!(splits.iter().all(|row| row["advice"].is_null()), "{report}");
+    assert_eq!(report["measure_with"], "cleave compare --rank");
+    let headline = report["headline"].as_str().expect("a headline");
+    assert!(headline.contains("has the fewest remote calls: "), "{headline}");
+
     let again = predict(home, &["--placement", file, "--json"]).ok().json();
     assert_eq!(
         again["to"],

@@ -1,4 +1,6 @@
-//! `Advice`: ranks the boundaries between the handlers of a node, and proposes a placement for a number of processes.
+//! `Advice`: estimates each boundary between the handlers of a node, and proposes a placement for a number of processes.
+//!
+//! It judges no split: that needs the CPU times which `cleave compare --rank` measures.
 //!
 //! Each candidate gets the same estimate as a single prediction. Handlers that cannot be separated form one unit.
 //! Handlers without a stored call stay at home, because nothing is known about their cost.
@@ -13,20 +15,23 @@ use cleave_load::node::api::Api;
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::Stop;
 use cleave_protocol::api::placement::{Mode, Placement};
-use cleave_protocol::api::predictions::{Prediction, PredictionRequest, RankedBoundary};
+use cleave_protocol::api::predictions::{Prediction, RankedBoundary};
 use cleave_protocol::{HandlerName, NodeName, Transport};
-use cleave_report::format::{plural, sentences};
+use cleave_report::format::{plural, ratio, sentences};
 
 use super::estimate::{self, Estimate, Input};
 use super::queueing::Usage;
 use super::report::common_table;
 use super::source::Source;
 use super::traces::Stored;
-use super::{OVERLOADED, Places, Predict, assumptions, check_complete, left_out, notes};
-use crate::advice::{self, Profile, Side};
+use super::{OVERLOADED, Places, Predict, assumptions, check_complete, facts, left_out, notes};
+use crate::document::time_share;
 use crate::engine::outcome;
 use crate::headline;
-use crate::systems::{SpanSet, ties};
+use crate::systems::ties;
+
+/// The command that says which split is worth making.
+const RANK: &str = "cleave compare --rank";
 
 /// What to advise on.
 #[derive(Debug, Clone)]
@@ -71,15 +76,14 @@ pub async fn advise(advice: &Advice, stop: &Stop, sink: &Sink) -> anyhow::Result
     };
     let advisor = Advisor::new(input, &advice.bound);
 
-    let (mut prediction, profile) = without_latencies(&stored, predict.options.seed)?;
+    let mut prediction = facts::of_spans(&stored.spans, predict.options.seed)?;
     let mut transports = BTreeSet::new();
     prediction.merges = advisor.rank(advisor.merges(), &mut transports);
     prediction.splits = advisor.rank(advisor.splits(), &mut transports);
-    advice::rank(&mut prediction.splits, |names| side(&profile, names));
-    if let Some(best) = prediction.splits.first().filter(|_| advice.processes.is_none()) {
-        prediction.work = side(&profile, &best.names).work();
-        prediction.measure_with = Some(format!("cleave load --split {}", best.names.join(",")));
-    }
+    let time = |split: &RankedBoundary| time_share(&prediction.modules, split);
+    prediction.splits.sort_by(|a, b| time(b).total_cmp(&time(a)));
+    let has_choice = !prediction.splits.is_empty() || advice.processes.is_some();
+    prediction.measure_with = has_choice.then(|| RANK.to_owned());
 
     let proposal = advice.processes.map(|processes| advisor.propose(processes));
     let (proposal, is_best) = proposal.transpose()?.unzip();
@@ -97,7 +101,7 @@ pub async fn advise(advice: &Advice, stop: &Stop, sink: &Sink) -> anyhow::Result
         edges: BTreeMap::new(),
         ..target.placement.clone()
     });
-    prediction.headline = conclusion(&prediction, target);
+    prediction.headline = conclusion(&prediction, target, advisor.remote_calls(target));
     warn(&mut prediction, &stored, estimate.usage);
     let apart = advisor.with_groups(advisor.units.clone());
     let sides = proposal.as_ref().unwrap_or(&apart);
@@ -115,37 +119,6 @@ fn warn(prediction: &mut Prediction, stored: &Stored, usage: Option<Usage>) {
         prediction.warnings.push(OVERLOADED.to_owned());
     }
     prediction.warnings.extend(sentences(&left_out(stored)));
-}
-
-/// Returns edges, loops, cycles and gaps, as for any traces. Latencies need the stages of the calls.
-fn without_latencies(stored: &Stored, seed: u64) -> anyhow::Result<(Prediction, Profile)> {
-    let request = PredictionRequest {
-        seed,
-        ..PredictionRequest::default()
-    };
-    let mut spans = SpanSet::new(&PredictionRequest {
-        by: Some("service".to_owned()),
-        ..request.clone()
-    })?;
-    spans.add(&stored.spans);
-
-    let (facts, mut profile) = spans.facts()?;
-    // A route moves with its handler, so its calls are no part of an interface.
-    profile
-        .functions
-        .retain(|call| call.caller != HandlerName::ingress().as_str());
-    let prediction = Prediction {
-        request,
-        call_cost: None,
-        modules: Vec::new(),
-        attributes: Vec::new(),
-        ..facts
-    };
-    Ok((prediction, profile))
-}
-
-fn side<'p>(profile: &'p Profile, handlers: &[String]) -> Side<'p> {
-    profile.side(|name| handlers.iter().any(|handler| handler == name))
 }
 
 impl<'a> Advisor<'a> {
@@ -274,6 +247,13 @@ impl<'a> Advisor<'a> {
         )
     }
 
+    /// Returns the number of calls between processes in an average request.
+    fn remote_calls(&self, target: &Places) -> f64 {
+        let ends = self.input.calls().map(|call| target.nodes_of(call));
+        let remote = ends.filter(|[caller, callee]| caller != callee);
+        remote.count() as f64 / self.input.requests.len() as f64
+    }
+
     /// Returns the placement with the fewest calls between its processes, and true if the search was complete.
     fn propose(&self, processes: usize) -> anyhow::Result<(Places, bool)> {
         // Unit 0 is home itself, with the ingress, the queues and the state.
@@ -321,16 +301,27 @@ fn new_node(index: usize) -> NodeName {
     NodeName::parse(&format!("proposed-{index}")).expect("a word and a number are a name")
 }
 
-fn conclusion(prediction: &Prediction, target: &Places) -> String {
-    let headline = match &prediction.placement {
-        Some(placement) => {
-            let processes = plural(target.processes() as u64, "process", "processes");
-            let effect = headline::of_change(prediction, " It").unwrap_or_default();
-            Some(format!("Best for {processes}: {placement}.{effect}"))
-        }
-        None => headline::of_ranking(prediction),
-    };
-    headline.unwrap_or_else(|| "The stored requests call no handler.".to_owned())
+fn conclusion(prediction: &Prediction, target: &Places, remote_calls: f64) -> String {
+    if let Some(placement) = &prediction.placement {
+        let processes = plural(target.processes() as u64, "process", "processes");
+        let effect = headline::of_change(prediction, " It").unwrap_or_default();
+        return format!(
+            "With {processes}, {placement} has the fewest remote calls: {} per request.{effect}",
+            ratio(remote_calls)
+        );
+    }
+
+    let of_splits = (!prediction.splits.is_empty())
+        .then(|| "Traces show what a split would cost, but not whether it is worth making.".to_owned());
+    let sentences: Vec<String> = headline::of_ranking(prediction)
+        .into_iter()
+        .chain(of_splits)
+        .collect();
+    if sentences.is_empty() {
+        "The stored requests call no handler.".to_owned()
+    } else {
+        sentences.join(" ")
+    }
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ use cleave_protocol::api::placement::Mode;
 use cleave_protocol::api::traces::TraceQuery;
 use cleave_protocol::{Span, TransportOptions};
 
+use super::facts::spans_of_messages;
 use super::request::{Request, Unusable};
 
 /// Maximum number of requests. More would not change an estimate, but each is one request to the API.
@@ -29,7 +30,7 @@ pub struct Stored {
     pub unusable: BTreeMap<Unusable, usize>,
     /// Statements of all traces, also of those that are not used.
     pub statements: TracedStatements,
-    /// Spans of the traces of all requests.
+    /// Spans of the traces of all requests, and of their messages.
     pub spans: Vec<Span>,
 }
 
@@ -105,6 +106,9 @@ async fn read_matching(
             };
             let mut messages = api.message_traces(&trace, Instant::now()).await;
             stored.statements.add_request(&trace, &messages);
+            stored
+                .spans
+                .extend(spans_of_messages(summary.trace_id, &messages));
             for request in Request::all_of(&trace) {
                 match request {
                     // A long trace of a caller can continue in the next placement.

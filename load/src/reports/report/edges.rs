@@ -114,7 +114,8 @@ pub(super) fn section(report: &Report, placement: &PlacementResult, count: usize
         ("#number", "The number of these calls in an average request."),
         (
             "#× each",
-            "The overhead of one call: its time without the work of the called handler.",
+            "The mean overhead of one call: copying its values, encoding and transport, without the work of the called \
+             handler.",
         ),
         ("#= wait", "How long an average request waits for this overhead."),
     ]);

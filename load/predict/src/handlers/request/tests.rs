@@ -17,7 +17,7 @@ pub fn request(duration: u64, transport: Transport, calls: &[FrontendCall<'_>]) 
         .unwrap()
 }
 
-fn trace(duration: u64, transport: Transport, calls: &[FrontendCall<'_>]) -> TraceDetail {
+pub fn trace(duration: u64, transport: Transport, calls: &[FrontendCall<'_>]) -> TraceDetail {
     let mut spans = vec![row(1, None, ("ingress", SpanKind::Server), (0, duration))];
     for (index, (callee, start, duration)) in calls.iter().enumerate() {
         let id = index as u64 * 2 + 2;
@@ -69,7 +69,7 @@ fn trace(duration: u64, transport: Transport, calls: &[FrontendCall<'_>]) -> Tra
     }
 }
 
-fn row(
+pub fn row(
     id: u64,
     parent: Option<u64>,
     (handler, kind): (&str, SpanKind),

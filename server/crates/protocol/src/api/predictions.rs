@@ -103,7 +103,7 @@ pub struct Prediction {
     pub edges: Vec<PricedEdge>,
     /// Without a requested change: pairs to merge, the largest gain first.
     pub merges: Vec<RankedBoundary>,
-    /// Without a requested change: modules or handlers to split off, by their verdict and then by their time.
+    /// Without a requested change: modules to split off, by their verdict, or handlers, by their time.
     pub splits: Vec<RankedBoundary>,
     /// The proposal of `cleave predict --processes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -466,7 +466,7 @@ pub struct RankedBoundary {
     /// Predicted latency of all requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub predicted_ns: Option<LatencyQuantiles>,
-    /// The verdict on a split.
+    /// The verdict on a split. Handlers have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advice: Option<SplitAdvice>,
 }
