@@ -319,6 +319,7 @@ pub(crate) mod tests {
             callers: Vec::new(),
             limits: Default::default(),
             grants: Default::default(),
+            uses_sqlite: false,
             nodes: Vec::new(),
             stats: HandlerStats::default(),
             warnings: Vec::new(),

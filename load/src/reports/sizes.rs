@@ -81,8 +81,6 @@ pub enum Obstacle {
     Home,
     /// Only the machine of the home node has the file.
     Sqlite { handler: HandlerName },
-    /// It has databases, and imports the interfaces of both SQLite and Postgres.
-    PossiblySqlite { handler: HandlerName },
     /// Only one instance can have the folder, on the machine of the home node.
     DataFolder { handler: HandlerName },
     /// It is limited to one instance, as a handler must be that keeps state in it.
@@ -109,7 +107,6 @@ impl Obstacle {
         match self {
             Self::Home => None,
             Self::Sqlite { handler }
-            | Self::PossiblySqlite { handler }
             | Self::DataFolder { handler }
             | Self::SingleInstance { handler }
             | Self::OrderKeys { handler, .. } => Some(handler),

@@ -5,6 +5,7 @@ mod real_client;
 mod routes;
 mod side_figures;
 mod sides;
+mod sizes;
 
 use std::process::Stdio;
 

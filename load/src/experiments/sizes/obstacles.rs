@@ -24,17 +24,11 @@ pub(super) async fn find(api: &Api) -> anyhow::Result<Vec<Obstacle>> {
 }
 
 fn of_settings(of: &Handler) -> Vec<Obstacle> {
-    let uses = |engine: &str| {
-        let mut imports = of.imports.iter();
-        !of.grants.databases.is_empty() && imports.any(|import| import.interface.last_word() == engine)
-    };
     let handler = || of.name.clone();
 
     let mut obstacles = Vec::new();
-    match (uses("sqlite"), uses("postgres")) {
-        (true, false) => obstacles.push(Obstacle::Sqlite { handler: handler() }),
-        (true, true) => obstacles.push(Obstacle::PossiblySqlite { handler: handler() }),
-        (false, _) => {}
+    if of.uses_sqlite {
+        obstacles.push(Obstacle::Sqlite { handler: handler() });
     }
     if of.grants.data_folder.is_some() {
         obstacles.push(Obstacle::DataFolder { handler: handler() });

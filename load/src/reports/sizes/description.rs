@@ -187,7 +187,6 @@ impl Obstacle {
         match self {
             Self::Home => "one home node",
             Self::Sqlite { .. } => "SQLite",
-            Self::PossiblySqlite { .. } => "possibly SQLite",
             Self::DataFolder { .. } => "data folder",
             Self::SingleInstance { .. } => "one instance",
             Self::OrderKeys { .. } => "order keys",
@@ -203,10 +202,6 @@ impl Obstacle {
             Self::Sqlite { handler } => format!(
                 "{handler} uses SQLite, so its process stays on the machine of the home node, where replicas add no \
                  cores. Postgres would free it."
-            ),
-            Self::PossiblySqlite { handler } => format!(
-                "{handler} imports both SQLite and Postgres. If one of its databases has no `url`, its process stays on \
-                 the machine of the home node."
             ),
             Self::DataFolder { handler } => format!(
                 "{handler} has a data folder, so it has one instance, on the machine of the home node, and its process \

@@ -128,8 +128,8 @@ fn describe_entry(
             format!("a newer file was rejected, and the previous version is still active: {rejection}"),
         );
     }
+    let section = entry.part_of.as_ref().unwrap_or(name);
     if let Some(version) = &entry.version {
-        let section = entry.part_of.as_ref().unwrap_or(name);
         warnings.extend(grants::import_warnings(
             version.artifact(),
             section,
@@ -184,6 +184,7 @@ fn describe_entry(
         callers: Vec::new(),
         limits: terms.limits,
         grants: terms.grants,
+        uses_sqlite: version.is_some_and(|version| version.section.config.uses_embedded_database(section)),
         nodes: Vec::new(),
         stats: Default::default(),
         warnings,

@@ -254,6 +254,9 @@ pub struct Handler {
     /// Granted permissions.
     #[serde(default)]
     pub grants: Grants,
+    /// True if one of its databases is a SQLite file, which keeps it on the machine of the home node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uses_sqlite: bool,
     /// Nodes that run it.
     pub nodes: Vec<NodeName>,
     /// Live statistics.
