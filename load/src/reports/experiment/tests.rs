@@ -55,6 +55,8 @@ fn contradictions_and_options_without_effect_are_refused() {
             "--rate has no effect on --scale alone",
         ),
         (json!({"sides": {"delay": "1ms"}}), "--delay needs"),
+        (json!({"size_for_per_s": 100.0}), "--size-for needs"),
+        (json!({"sides": sides, "size_for_per_s": 0.0}), "out of range"),
         (json!({"load": {"users": 0}}), "--users"),
         (json!({"load": {"warmup_ns": u64::MAX}}), "out of range"),
     ] {
