@@ -24,6 +24,7 @@ mod placement_map;
 mod placements;
 mod quality;
 mod queries;
+mod ranking;
 mod shed;
 mod summary;
 pub mod warnings;

@@ -36,7 +36,8 @@ pub struct SidePicture {
 pub struct SideEdge {
     pub caller: String,
     pub callee: String,
-    pub calls_per_request: f64,
+    /// Absent if the traced requests were not those of the usual mix.
+    pub calls_per_request: Option<f64>,
     /// True if they go to another process.
     pub remote: bool,
 }
@@ -196,7 +197,7 @@ impl SidePicture {
         );
         let own = self.edges.iter().filter(|edge| edge.callee == name);
         if let Some(calls) = own
-            .map(|edge| edge.calls_per_request)
+            .filter_map(|edge| edge.calls_per_request)
             .reduce(|sum, more| sum + more)
         {
             let calls = (calls * 100.0).round() / 100.0;

@@ -385,7 +385,7 @@ fn section_off_the_screen_is_open_elsewhere_with_its_map() {
         edges: vec![SideEdge {
             caller: "web".to_owned(),
             callee: hostile.to_owned(),
-            calls_per_request: 1.0,
+            calls_per_request: None,
             remote: true,
         }],
         ..SidePicture::default()

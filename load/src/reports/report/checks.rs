@@ -41,6 +41,7 @@ pub(super) fn held(report: &Report) -> Option<String> {
 /// Returns the answer of a load test whose checks have passed. Any other experiment has asked a question of its own.
 pub(super) fn passed(report: &Report) -> Option<String> {
     let is_load_test = report.comparisons.is_empty()
+        && report.ranking.is_none()
         && report.peak.is_none()
         && report.resilience.is_none()
         && report.scale.is_none();

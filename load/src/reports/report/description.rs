@@ -8,10 +8,11 @@ use cleave_report::format;
 use super::warnings::{headline, texts};
 use super::{
     Comparison, PlacementResult, Report, answers, checks, edges, loads, loops, operations, over_time, peak,
-    pictures, placements, quality, queries, shed, summary,
+    pictures, placements, quality, queries, ranking, shed, summary,
 };
 use crate::reports::diff::RunDiff;
 use crate::reports::faults::FaultReport;
+use crate::reports::verdict::Decision;
 use crate::reports::{scale, sizes};
 
 impl Report {
@@ -20,6 +21,9 @@ impl Report {
         let mut summary = self.short_summary();
         // A document has these in places of their own.
         summary.sentences.extend(self.loop_sentence());
+        if self.ranking.is_some() {
+            return summary;
+        }
         if let Some(faults) = &self.resilience {
             summary.sentences.push(faults.verdict());
             summary.sentences.extend(faults.sentences());
@@ -70,6 +74,14 @@ impl Report {
             .chain(checks::held(self))
             .filter(|sentence| Some(sentence) != answer.as_ref())
             .collect();
+        // A ranking has too many sides for a sentence about each, and the size follows its benefits.
+        let is_plain = self.ranking.is_none();
+        let size = self
+            .sizes
+            .as_ref()
+            .filter(|_| is_plain)
+            .and_then(|sizes| sizes.sentence());
+        let of_sides = shed::sentences(self).into_iter().chain(queries::sentences(self));
         LoadSummary {
             title,
             warnings,
@@ -81,7 +93,7 @@ impl Report {
                 .collect(),
             sentences: of_checks
                 .into_iter()
-                .chain(self.sizes.as_ref().and_then(|sizes| sizes.sentence()))
+                .chain(size)
                 .chain(changed)
                 .chain(format::sentences(&self.notes))
                 .chain(result)
@@ -89,8 +101,7 @@ impl Report {
                 .chain(format::sentences(
                     self.baseline.iter().flat_map(|diff| &diff.notes),
                 ))
-                .chain(shed::sentences(self))
-                .chain(queries::sentences(self))
+                .chain(of_sides.filter(|_| is_plain))
                 .collect(),
         }
     }
@@ -105,7 +116,11 @@ impl Report {
     }
 
     fn loop_sentence(&self) -> Option<String> {
-        loops::sentence(self, loops::costliest(self)?)
+        let side = match &self.ranking {
+            Some(ranked) => ranking::side_with_loops(self, ranked),
+            None => loops::costliest(self),
+        };
+        loops::sentence(self, side?)
     }
 
     /// Describes the report independently of its format.
@@ -116,7 +131,26 @@ impl Report {
             .chain(texts(&summary.warnings))
             .filter(|warning| !summary.title.contains(warning))
             .collect();
+        let head = Document {
+            title: summary.title,
+            warnings,
+            options: self.helpful_options(),
+            provenance: self.provenance(),
+            summary: summary.sentences,
+            advice: self.loop_sentence(),
+            details: self.details(),
+            build: self.build,
+            ..Document::default()
+        };
 
+        match &self.ranking {
+            Some(ranked) => ranking::document(self, ranked, head),
+            None => self.with_measurements(head),
+        }
+    }
+
+    /// Adds the bars, pictures and tables to a document that has its title and its summary.
+    fn with_measurements(&self, head: Document) -> Document {
         let mut bars = answers::bars(self);
         let change = self.baseline.as_ref().and_then(|diff| diff.split_costs.first());
         if let Some(change) = change {
@@ -134,19 +168,11 @@ impl Report {
             .iter_mut()
             .for_each(|section| section.is_detail |= change.is_some());
         Document {
-            title: summary.title,
-            warnings,
-            options: self.helpful_options(),
             bars,
             sides,
-            provenance: self.provenance(),
-            summary: summary.sentences,
-            advice: self.loop_sentence(),
-            details: self.details(),
-            build: self.build,
             sections,
             conclusion: self.resilience.as_ref().map(FaultReport::conclusion),
-            ..Document::default()
+            ..head
         }
     }
 
@@ -240,6 +266,13 @@ impl Report {
             .placements
             .iter()
             .any(|placement| placement.errors * 2 > placement.requests);
+        let is_undecided = match &self.ranking {
+            Some(ranked) => ranked
+                .verdict
+                .iter()
+                .any(|verdict| verdict.decision == Decision::NotKnown),
+            None => self.comparisons.iter().any(is_open),
+        };
         let options = [
             ("more --users", self.generator.ran_out_of_users),
             ("a lower --rate", is_too_fast && self.knee.is_none()),
@@ -249,7 +282,7 @@ impl Report {
                     && self.knee.is_none()
                     && self.ended_by().is_none()
                     && !self.interrupted
-                    && self.comparisons.iter().any(is_open),
+                    && is_undecided,
             ),
         ];
         options
@@ -276,6 +309,9 @@ impl Report {
     fn details(&self) -> String {
         if let Some(scale) = &self.scale {
             return scale::description::details(self, scale);
+        }
+        if self.placements.is_empty() {
+            return format::scenario(&self.scenario);
         }
 
         let length = if self.comparisons.is_empty() {

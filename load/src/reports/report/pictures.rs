@@ -10,7 +10,7 @@ pub(super) fn of_sides(report: &Report, operation: Option<&str>) -> Vec<SidePict
     let edge = |edge: &EdgeStats| SideEdge {
         caller: edge.caller.clone(),
         callee: edge.callee.clone(),
-        calls_per_request: edge.calls_per_request,
+        calls_per_request: Some(edge.calls_per_request),
         remote: edge.remote,
     };
     let picture = |placement: &PlacementResult| {

@@ -8,7 +8,7 @@ use cleave_protocol::api::placement::Mode;
 use cleave_report::format;
 
 use super::comparison::CPU;
-use super::{ComparedOperation, Comparison, PlacementResult, Report, answers, edges, peak};
+use super::{ComparedOperation, Comparison, PlacementResult, Report, answers, edges, peak, ranking};
 use crate::reports::scale;
 use crate::statistics::traced_calls::AwaitedCalls;
 
@@ -18,6 +18,9 @@ const ONLY_OWN_HOPS: &str =
 
 /// Returns the answer of a report as sentences, the most important first.
 pub(super) fn sentences(report: &Report) -> Vec<String> {
+    if let Some(ranked) = &report.ranking {
+        return ranking::sentences(report, ranked);
+    }
     if let Some(peak) = &report.peak {
         return if report.sides().is_empty() {
             peak::sentences(peak)

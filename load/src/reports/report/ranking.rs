@@ -1,0 +1,263 @@
+//! Describes a ranking: as a few sentences beside its table for one screen, and as the page for a team.
+//!
+//! The page explains its terms, because its readers need not know Cleave. It has only the figures of the ranking: those
+//! of the placements are of another mix of operations.
+
+mod tables;
+
+use cleave_protocol::HandlerName;
+use cleave_report::document::{Document, Section, SideEdge, SidePicture};
+use cleave_report::format::{self, list, whole_percent};
+
+use super::{PlacementResult, Report, edges, loops, quality};
+use crate::reports::faults::FaultReport;
+use crate::reports::ranking::{ObstacleKind, RankedCut, Ranking, SharedState, StateKind};
+use crate::reports::sizes::{ServiceSize, Sizes};
+
+const TERMS: &str = "Cleave runs the same modules, called handlers, in one process (the monolith) or in several. A cut is \
+    a set of handlers that move together into a process of their own, as they would into a service.";
+
+/// Returns the verdict, and then the benefits and the size.
+pub(super) fn sentences(report: &Report, ranking: &Ranking) -> Vec<String> {
+    let verdict = match &ranking.verdict {
+        Some(verdict) => verdict.sentence(),
+        None => "There is no verdict, because not every cut was measured.".to_owned(),
+    };
+
+    let mut sentences = vec![verdict];
+    sentences.extend(report.resilience.as_ref().map(FaultReport::verdict));
+    if let Some(sizes) = &report.sizes {
+        sentences.extend(sizes.sentence());
+        sentences.extend(services_sentence(sizes));
+    }
+    if ranking.cuts.is_empty() {
+        sentences.extend(left_out(ranking));
+    }
+    sentences
+}
+
+/// Returns the side whose loops matter: that of the chosen cut, or else the monolith.
+pub(super) fn side_with_loops<'r>(report: &'r Report, ranking: &Ranking) -> Option<&'r PlacementResult> {
+    let names = ranking
+        .chosen()
+        .map(|cut| &cut.side)
+        .into_iter()
+        .chain([&ranking.base]);
+    names
+        .filter_map(|name| side(report, name))
+        .find(|side| !side.loops.is_empty())
+}
+
+/// Adds the parts of a ranking to a document that has its title and its summary.
+pub(super) fn document(report: &Report, ranking: &Ranking, head: Document) -> Document {
+    let best = ranking.cuts.first().filter(|_| ranking.verdict.is_some());
+    let command = ranking
+        .chosen()
+        .filter(|_| report.changed_answers.is_empty())
+        .map(RankedCut::command);
+
+    let cut = best.map(|best| cut_section(report, ranking, best, command.as_deref()));
+    let of_page = [
+        best.and_then(tables::operations),
+        benefits_section(report, ranking),
+        report.sizes.as_deref().map(Sizes::section),
+        best.map(|best| obstacles_section(report, best)),
+        Some(method_section(report, ranking)),
+    ];
+    let details = [
+        tables::reasons(ranking),
+        best.and_then(|best| added_section(report, best)),
+        side_with_loops(report, ranking).and_then(loops::section),
+        (!report.placements.is_empty()).then(|| quality::section(report)),
+    ];
+
+    let mut sections: Vec<Section> = cut.into_iter().map(Section::off_screen).collect();
+    sections.extend(tables::cuts(ranking));
+    sections.extend(of_page.into_iter().flatten().map(Section::off_screen));
+    sections.extend(details.into_iter().flatten().map(Section::into_detail));
+    Document {
+        sections,
+        next: command.map(|command| format!("Apply it: {command}")),
+        ..head
+    }
+}
+
+fn side<'r>(report: &'r Report, name: &str) -> Option<&'r PlacementResult> {
+    report.placements.iter().find(|side| side.name == name)
+}
+
+/// Gives the size of each service in a few words.
+fn services_sentence(sizes: &Sizes) -> Option<String> {
+    let figures = |service: &ServiceSize| {
+        let usage = &service.measured;
+        let memory = format::size(usage.resident_bytes?);
+        Some(match service.cores.zip(service.replicas) {
+            Some((cores, replicas)) => {
+                format!(
+                    "{} ≈{} cores, ≈{replicas} × {memory}",
+                    usage.name,
+                    format::ratio(cores)
+                )
+            }
+            None => {
+                let cpu_time = format::duration_f64(usage.cpu_seconds_per_request? * 1e9);
+                format!("{} {cpu_time}, {memory}", usage.name)
+            }
+        })
+    };
+
+    let services: Vec<String> = sizes.services.iter().filter_map(figures).collect();
+    let services = (!services.is_empty()).then(|| services.join("; "))?;
+    Some(match sizes.rate_per_s {
+        Some(_) => format!("Services: {services}."),
+        None => format!("CPU time per request and memory: {services}. `--size-for RATE` calculates cores."),
+    })
+}
+
+fn cut_section(report: &Report, ranking: &Ranking, best: &RankedCut, command: Option<&str>) -> Section {
+    let heading = if ranking.chosen().is_some() {
+        "The cut"
+    } else {
+        "The cut that comes closest"
+    };
+    let handlers = best.cut.handlers();
+    let mut paragraphs = vec![
+        TERMS.to_owned(),
+        format!(
+            "This cut moves {}. Of all requests, {} use {}. On average, a request makes {} calls across the cut.",
+            list(handlers),
+            whole_percent(best.request_share),
+            format::noun(handlers.len() as u64, "it", "them"),
+            format::ratio(best.crossing_calls)
+        ),
+    ];
+    paragraphs.extend(command.map(|command| format!("`{command}` applies it while the application runs.")));
+
+    Section {
+        maps: map(report, ranking, best).into_iter().collect(),
+        ..Section::with_paragraphs(heading, paragraphs)
+    }
+}
+
+/// Draws the cut into the calls of the monolith.
+fn map(report: &Report, ranking: &Ranking, cut: &RankedCut) -> Option<SidePicture> {
+    let calls = side(report, &ranking.base)?.calls.as_ref()?;
+    let is_moved = |name: &str| cut.cut.handlers().iter().any(|handler| handler.as_str() == name);
+    let process = |name: &str| if is_moved(name) { &cut.side } else { &ranking.base };
+
+    let nodes = calls
+        .nodes
+        .keys()
+        .map(|name| (name.clone(), process(name).clone()));
+    let edges = calls.edges.iter().map(|edge| SideEdge {
+        caller: edge.caller.clone(),
+        callee: edge.callee.clone(),
+        calls_per_request: None,
+        remote: is_moved(&edge.caller) != is_moved(&edge.callee),
+    });
+    (!calls.nodes.is_empty()).then(|| SidePicture {
+        name: cut.side.clone(),
+        nodes: nodes.collect(),
+        edges: edges.collect(),
+        ..SidePicture::default()
+    })
+}
+
+fn benefits_section(report: &Report, ranking: &Ranking) -> Option<Section> {
+    let chosen = ranking.chosen()?;
+    let name = &chosen.cut;
+    let scaling = chosen.cpu_share.map(|share| {
+        format!(
+            "{} of the CPU time moves with {name}, which can then get cores and replicas of its own.",
+            whole_percent(share)
+        )
+    });
+    let isolation = chosen.surviving_share.map(|share| {
+        format!(
+            "While the process of {name} is down, {} of the requests still succeed.",
+            whole_percent(share)
+        )
+    });
+
+    let mut section = report
+        .resilience
+        .as_ref()
+        .map(FaultReport::conclusion)
+        .unwrap_or_default();
+    "Benefits".clone_into(&mut section.heading);
+    section
+        .paragraphs
+        .splice(..0, scaling.into_iter().chain(isolation));
+    Some(section)
+}
+
+fn obstacles_section(report: &Report, cut: &RankedCut) -> Section {
+    // The sizes name local data too, with its effect on the rate.
+    let own = cut
+        .obstacles
+        .iter()
+        .filter(|obstacle| obstacle.kind != ObstacleKind::LocalData || report.sizes.is_none());
+
+    let mut paragraphs: Vec<String> = cut.shared.iter().map(shared_sentence).collect();
+    paragraphs.extend(own.map(|obstacle| format!("{}.", obstacle.text)));
+    paragraphs.extend(report.sizes.iter().flat_map(|sizes| sizes.obstacles()));
+    if paragraphs.is_empty() {
+        paragraphs.push("The measured requests show none.".to_owned());
+    }
+    Section::with_paragraphs("Obstacles", paragraphs)
+}
+
+fn shared_sentence(state: &SharedState) -> String {
+    let kind = match state.kind {
+        StateKind::Table => "table",
+        StateKind::Bucket => "bucket",
+    };
+    let users: Vec<&HandlerName> = state.inside.iter().chain(&state.outside).collect();
+    let access = if state.is_written { "use" } else { "read" };
+    format!(
+        "{} {access} the {kind} `{}` from both sides of the cut. Let one handler own it, and the others call that one.",
+        list(&users),
+        state.name
+    )
+}
+
+fn method_section(report: &Report, ranking: &Ranking) -> Section {
+    let mut paragraphs = Vec::new();
+    if !ranking.cuts.is_empty() {
+        paragraphs.push(format!(
+            "Cleave ran the monolith and {} side by side, and sent the same requests to each in turns. Rare operations \
+             were sent more often, and the figures are weighted back to the usual mix. Then it killed the process of \
+             each cut. Intervals have 95 % confidence.",
+            format::plural(ranking.cuts.len() as u64, "cut", "cuts")
+        ));
+        paragraphs.push(
+            "A cut is worth it if the CPU time that it moves outweighs the CPU time that it adds, if it shares no table, \
+             and if it makes no operation much slower. Reasons such as teams and releases were not measured."
+                .to_owned(),
+        );
+    }
+    paragraphs.extend(report.sizes.iter().flat_map(|sizes| sizes.method()));
+    paragraphs.extend(left_out(ranking));
+    Section::with_paragraphs("Method", paragraphs)
+}
+
+fn left_out(ranking: &Ranking) -> Option<String> {
+    let handlers: Vec<String> = ranking
+        .left_out
+        .iter()
+        .map(|left_out| format!("{} ({})", left_out.handler, left_out.reason))
+        .collect();
+    (!handlers.is_empty()).then(|| format!("Not measured: {}.", handlers.join("; ")))
+}
+
+/// Divides the time that a cut adds to its slowest operation.
+fn added_section(report: &Report, cut: &RankedCut) -> Option<Section> {
+    let comparison = report
+        .comparisons
+        .iter()
+        .find(|comparison| comparison.other == cut.side)?;
+    edges::added_section(report, comparison, &cut.slowest()?.name)
+}
+
+#[cfg(test)]
+mod tests;

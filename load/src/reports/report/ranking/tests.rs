@@ -1,0 +1,210 @@
+//! The screen and the page of a ranking with known figures.
+
+use cleave_protocol::api::placement::Placement;
+
+use super::*;
+use crate::reports::changed_answers::ChangedAnswers;
+use crate::reports::ranking::{LeftOut, OperationChange};
+use crate::reports::report::tests::comparison;
+use crate::reports::sizes::ServiceUsage;
+use crate::reports::verdict::Change;
+use crate::statistics::loops::tests::sequential_loop;
+
+/// Returns a change whose interval is 100 µs to each side.
+fn change(base_ms: f64, added_ms: f64) -> Change {
+    Change {
+        base_ns: base_ms * 1e6,
+        added_ns: added_ms * 1e6,
+        interval_ns: Some((added_ms * 1e6 - 1e5, added_ms * 1e6 + 1e5)),
+    }
+}
+
+fn cut(name: &str, cpu_share: f64, added_ms: f64) -> RankedCut {
+    RankedCut {
+        time: Some(change(20.0, added_ms)),
+        operations: vec![OperationChange {
+            name: "index".to_owned(),
+            time: change(40.0, 2.0 * added_ms),
+        }],
+        cpu_time: Some(change(10.0, added_ms)),
+        cpu_share: Some(cpu_share),
+        request_share: 0.05,
+        surviving_share: Some(0.95),
+        ..RankedCut::new(
+            name.parse().unwrap(),
+            format!("{name}-apart"),
+            Placement::default(),
+        )
+    }
+}
+
+fn sizes(rate_per_s: Option<f64>) -> Box<Sizes> {
+    let service = |(name, ms): (&str, f64)| {
+        let usage = ServiceUsage {
+            name: name.to_owned(),
+            cpu_seconds_per_request: Some(ms / 1e3),
+            resident_bytes: Some(50_000_000),
+            ..ServiceUsage::default()
+        };
+        ServiceSize::new(usage, &[], rate_per_s)
+    };
+    Box::new(Sizes {
+        side: "catalog-apart".to_owned(),
+        rate_per_s,
+        utilization: 0.6,
+        services: [("rest", 4.5), ("catalog", 7.5)].map(service).into(),
+        ..Sizes::default()
+    })
+}
+
+fn report(cuts: Vec<RankedCut>) -> Report {
+    let mut ranking = Ranking {
+        base: "together".to_owned(),
+        cuts,
+        ..Ranking::default()
+    };
+    ranking.judge();
+
+    let mut report = comparison();
+    report.thresholds.clear();
+    report.ranking = Some(Box::new(ranking));
+    let handlers = ["frontend", "catalog", "cart"].map(|name| (name.to_owned(), "home".to_owned()));
+    report.placements[0].calls.as_mut().unwrap().nodes = handlers.into();
+    report
+}
+
+fn with_three_cuts() -> Report {
+    let mut pair = cut("cart+checkout", 0.3, 0.5);
+    pair.shared = vec![SharedState {
+        kind: StateKind::Table,
+        name: "shop.items".to_owned(),
+        inside: vec!["cart".parse().unwrap()],
+        outside: vec!["frontend".parse().unwrap()],
+        is_written: true,
+    }];
+    report(vec![cut("ad", 0.02, 0.05), pair, cut("catalog", 0.5, 0.2)])
+}
+
+#[test]
+fn screen_has_the_verdict_the_cuts_and_the_command() {
+    let mut report = with_three_cuts();
+    report.sizes = Some(sizes(Some(200.0)));
+
+    let expected = "\
+Split off catalog. It moves 50 % of the CPU time, and 95 % of the requests
+survive its failure.
+
+Cost of each cut, for a request of 20.0 ms with 10.0 ms of CPU time
+cut                added    added    CPU  survive  shared  verdict
+                    time      CPU  moved  failure  tables
+catalog          +200 µs  +200 µs   50 %     95 %       0  worth it
+cart + checkout  +500 µs  +500 µs   30 %     95 %       1  shares data
+ad               <150 µs  <150 µs    2 %     95 %       0  no gain
+
+For 200 requests/s, catalog-apart needs ≈4.00 cores at 60 % utilization.
+Services: rest ≈1.50 cores, ≈2 × 50.0 MB; catalog ≈2.50 cores, ≈3 × 50.0 MB.
+6 rounds at 150 requests/s · scenario \"shop\" · --details shows more
+Apply it: cleave place together --split catalog
+";
+    assert_eq!(report.to_document().to_screen(), expected);
+}
+
+#[test]
+fn eight_cuts_fit_one_screen_with_the_size_and_a_loop() {
+    let others = (1..8).map(|number| cut(&format!("recommendation{number}"), 0.01, 1.5));
+    let mut report = report(others.chain([cut("catalog", 0.5, 0.2)]).collect());
+    report.sizes = Some(sizes(None));
+    report.placements[0].loops = sequential_loop();
+
+    let screen = report.to_document().to_screen();
+
+    assert_eq!(screen.matches("no gain").count(), 7, "{screen}");
+    for expected in ["catalog 7.50 ms, 50.0 MB", "N+1: pricing calls", "Apply it: "] {
+        assert!(
+            screen.replace('\n', " ").contains(expected),
+            "{expected}\n{screen}"
+        );
+    }
+    assert!(screen.lines().count() <= 24, "{screen}");
+}
+
+#[test]
+fn page_has_its_parts_in_order_and_the_map_of_the_cut() {
+    let mut report = with_three_cuts();
+    report.sizes = Some(sizes(Some(200.0)));
+    let document = report.to_document();
+
+    let markdown = document.to_markdown();
+    assert!(markdown.starts_with("## Split off catalog. "), "{markdown}");
+    let headings: Vec<&str> = markdown
+        .lines()
+        .filter_map(|line| line.strip_prefix("### "))
+        .collect();
+    let first_words: Vec<&str> = headings
+        .iter()
+        .filter_map(|text| text.split(' ').next())
+        .collect();
+    assert_eq!(
+        first_words,
+        ["The", "Cost", "Cost", "Benefits", "Size", "Obstacles", "Method"]
+    );
+    for expected in [
+        "`cleave place together --split catalog` applies it",
+        "| index | 40.0 ms | 40.4 ms | +400 ± 100 µs |",
+        "h2 ==> h1",
+        "h2 --> h0",
+    ] {
+        assert!(markdown.contains(expected), "{expected}\n{markdown}");
+    }
+    assert!(
+        document
+            .to_html()
+            .contains("Processes: frontend with cart; catalog")
+    );
+}
+
+#[test]
+fn only_a_chosen_cut_with_the_same_answers_has_a_command() {
+    let mut changed = with_three_cuts();
+    changed.changed_answers = vec![ChangedAnswers::default()];
+    let mut stopped = with_three_cuts();
+    stopped.interrupted = true;
+    stopped.ranking.as_mut().unwrap().verdict = None;
+
+    for (report, title) in [
+        (
+            report(vec![cut("ad", 0.02, 0.05)]),
+            "Split nothing. The closest cut is ad",
+        ),
+        (changed, "The split changes the answers."),
+        (stopped, "Stopped early. There is no verdict"),
+    ] {
+        let document = report.to_document();
+        assert!(document.title.starts_with(title), "{}", document.title);
+        assert!(!document.to_text().contains("cleave place"), "{title}");
+    }
+}
+
+#[test]
+fn ranking_without_cuts_says_why_no_handler_could_move() {
+    let mut ranking = Ranking {
+        left_out: vec![LeftOut {
+            handler: "web".parse().unwrap(),
+            reason: "it is the entry point".to_owned(),
+        }],
+        ..Ranking::default()
+    };
+    ranking.judge();
+    let report = Report {
+        ranking: Some(Box::new(ranking)),
+        ..Report::default()
+    };
+
+    let screen = report.to_document().to_screen();
+
+    assert!(screen.starts_with("Split nothing"), "{screen}");
+    assert!(
+        screen.contains("Not measured: web (it is the entry point)."),
+        "{screen}"
+    );
+}
