@@ -40,7 +40,7 @@ fn readme_drops_in_a_module_shows_a_trace_and_measures_a_split() {
         "\"EUR\"",
         "list-products",
         "Slowest call by self time: ",
-        "checkout in its own process",
+        "Cost of each cut",
         "composed: its 2 parts run as handlers",
         "got the same answers after the split",
         "composed and composed-catalog in processes of their own",
@@ -160,6 +160,8 @@ fn run(reader: &mut Reader, command: &str) {
         ["cleave", "load", "--split" | "--compare", ..] | ["cleave", "compare", "--split", ..] => {
             measure(reader, command)
         }
+        // The fewest rounds do, because no verdict is checked.
+        ["cleave", "compare", "--rank", ..] => measure(reader, &format!("{command} --duration 1s")),
         ["cleave", "compare", ..] => reader.run(&format!("{command} || [ $? = {GENERATOR_WAS_LATE} ]"), None),
         ["cleave", "predict", "--traces", "traces/", ..] => {
             write_traces(&reader.directory().join("traces"));
