@@ -310,6 +310,7 @@ fn summarize(report: &Report) -> LoadRun {
         exit_code: report.exit_code(),
         interrupted: report.interrupted,
         warnings: report.warnings(),
+        verdict: report.ranking.is_some().then(|| report.summary().title),
         scenario: report.scenario.clone(),
         target: report.target.clone(),
         rate_per_s: report.rate_per_s,

@@ -86,6 +86,7 @@ impl Report {
             title,
             warnings,
             answers: answers::all(self),
+            cut: self.chosen_cut(),
             error_traces: self
                 .placements
                 .iter()

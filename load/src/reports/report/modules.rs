@@ -3,6 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::api::load_runs::ChosenCut;
 use cleave_protocol::control::InstancePolicy;
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +45,16 @@ impl Report {
             traced().count() == 0 || traced().any(|calls| calls.nodes.contains_key(&module.name))
         };
         self.modules.iter().filter(is_used)
+    }
+
+    /// Returns the cut that a ranking has chosen, with the versions for which that holds.
+    pub(super) fn chosen_cut(&self) -> Option<ChosenCut> {
+        let chosen = self.ranking.as_ref()?.chosen_cut()?;
+        let version = |module: &ModuleVersion| (module.name.clone(), module.version.clone());
+        Some(ChosenCut {
+            handlers: chosen.cut.handlers().to_vec(),
+            versions: self.modules.iter().map(version).collect(),
+        })
     }
 
     /// Says when the run was measured, and with which versions.

@@ -229,6 +229,7 @@ fn measurement_routes() -> Router<AppState> {
         .serve(endpoints::LOAD_RUN, load_tests::run)
         .serve(endpoints::DELETE_LOAD_RUN, load_tests::remove)
         .serve(endpoints::LOAD_RUN_REPORT, load_tests::report)
+        .serve(endpoints::LOAD_RUN_MARKDOWN, load_tests::markdown)
         .serve(endpoints::LOAD_RUN_SUMMARY, load_tests::summary)
         .serve(endpoints::LOAD_RUN_DIFF, load_tests::diff)
         .serve(endpoints::BEGIN_EXPERIMENT, experiments::begin)

@@ -22,6 +22,7 @@ use cleave_load::experiments::runs::{self, Store};
 use cleave_load::reports::report::Report;
 use cleave_protocol::api::load_runs::{LoadDiff, LoadRun};
 use cleave_protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestState, SCENARIO_FILE};
+use cleave_report::document::Document;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -287,15 +288,14 @@ impl LoadTests {
         diff::compare(&self.report(id)?, baseline, self.report(baseline)?).map(|diff| diff::to_api(&diff))
     }
 
-    /// Returns the report of a stored run as HTML, compared with an earlier one if that is given. Blocks on files.
-    pub fn page(&self, id: u32, baseline: Option<u32>) -> Result<String, Error> {
+    /// Returns the report of a stored run, compared with an earlier one if that is given. Blocks on files.
+    pub fn document(&self, id: u32, baseline: Option<u32>) -> Result<Document, Error> {
         let report = self.report(id)?;
-        let document = match baseline {
+        Ok(match baseline {
             Some(baseline) => diff::compare(&report, baseline, self.report(baseline)?)?
                 .into_document(report, &format!("run {id}")),
             None => report.to_document(),
-        };
-        Ok(document.to_html())
+        })
     }
 
     /// Deletes a stored run and its entered scenario. Blocks on files.

@@ -21,6 +21,7 @@ use crate::request_guard::APPLICATION_JSON;
 /// Policy of a report. It has inline styles, but no scripts. Only pages of this server may embed it.
 const REPORT_CONTENT_SECURITY: &str =
     "default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:; frame-ancestors 'self'";
+const TEXT_MARKDOWN: &str = "text/markdown; charset=utf-8";
 
 pub(super) async fn current(app: AppState) -> Json<LoadTestStatus> {
     let tests = &app.load_tests;
@@ -115,9 +116,17 @@ pub(super) async fn report(
     PathParam(id): PathParam<u32>,
     QueryParams(query): QueryParams<LoadReportQuery>,
 ) -> Result<Response, ApiError> {
-    read(app, move |tests| tests.page(id, query.baseline))
-        .await
-        .map(report_page)
+    let page = move |tests: &LoadTests| Ok(tests.document(id, query.baseline)?.to_html());
+    read(app, page).await.map(report_page)
+}
+
+pub(super) async fn markdown(
+    app: AppState,
+    PathParam(id): PathParam<u32>,
+    QueryParams(query): QueryParams<LoadReportQuery>,
+) -> Result<Response, ApiError> {
+    let text = move |tests: &LoadTests| Ok(tests.document(id, query.baseline)?.to_markdown());
+    Ok(([(CONTENT_TYPE, TEXT_MARKDOWN)], read(app, text).await?).into_response())
 }
 
 pub(super) async fn last_report(app: AppState) -> Result<Response, ApiError> {

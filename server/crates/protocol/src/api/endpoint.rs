@@ -45,6 +45,10 @@ pub struct Wasm;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Html;
 
+/// A response that is a text in Markdown.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Markdown;
+
 /// A response with server-sent events.
 #[derive(Debug, Clone, PartialEq)]
 pub struct EventStream<T>(PhantomData<T>);

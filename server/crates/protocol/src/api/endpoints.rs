@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
-use super::endpoint::{Endpoint, EventStream, Html, JsonLines, Route, Wasm, parameter_count};
+use super::endpoint::{Endpoint, EventStream, Html, JsonLines, Markdown, Route, Wasm, parameter_count};
 use super::*;
 
 macro_rules! or_unit {
@@ -306,6 +306,8 @@ endpoints! {
     DELETE_LOAD_RUN: DELETE "/load-runs/{id}", Operate => ();
     /// Returns the report of a run as a page.
     LOAD_RUN_REPORT: GET "/load-runs/{id}/report", View, query load_runs::LoadReportQuery => Html;
+    /// Returns the report of a run as Markdown.
+    LOAD_RUN_MARKDOWN: GET "/load-runs/{id}/markdown", View, query load_runs::LoadReportQuery => Markdown;
     /// Returns the main results of a run.
     LOAD_RUN_SUMMARY: GET "/load-runs/{id}/summary", View => load_tests::LoadSummary;
     /// Compares a run with another one.

@@ -1,8 +1,11 @@
 //! Stored load tests, as `cleave load ls --json` lists them, and the comparison of two of them.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::load_tests::LoadWarning;
+use crate::name::HandlerName;
 
 /// Summary of a stored load test.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -30,6 +33,9 @@ pub struct LoadRun {
     /// Reasons to distrust the run, and missed thresholds.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<LoadWarning>,
+    /// The answer of a ranking.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verdict: Option<String>,
     /// Name of the scenario.
     pub scenario: String,
     /// URL that received the requests.
@@ -59,6 +65,16 @@ pub struct LoadRunPlacement {
     pub cpu_seconds_per_request: Option<f64>,
 }
 
+/// The cut that a ranking has chosen, and the code with which it was measured.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ChosenCut {
+    /// The handlers that move together into one process.
+    pub handlers: Vec<HandlerName>,
+    /// The version of each handler that the node had, by its name.
+    pub versions: BTreeMap<String, String>,
+}
+
 /// Query parameters of `load-runs/{id}/diff`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -68,11 +84,11 @@ pub struct LoadDiffQuery {
     pub baseline: u32,
 }
 
-/// Query parameters of `load-runs/{id}/report`.
+/// Query parameters of `load-runs/{id}/report` and `load-runs/{id}/markdown`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LoadReportQuery {
-    /// Number of an earlier run. The page then begins with what has changed since.
+    /// Number of an earlier run. The report then begins with what has changed since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub baseline: Option<u32>,
 }

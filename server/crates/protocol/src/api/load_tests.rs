@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use self::estimate::LoadEstimate;
+use super::load_runs::ChosenCut;
 use super::placement::{Mode, Placement};
 use crate::cut::Cut;
 use crate::format::shell_word;
@@ -28,7 +29,7 @@ pub const TRAFFIC_RATE_PER_S: f64 = 20.0;
 /// Time after which the map's traffic ends by itself.
 pub const TRAFFIC_MINUTES: u32 = 2;
 /// Names in [`LoadTestRequest::more_options`]. None of these options can name a file or a host.
-pub const MORE_OPTIONS: [&str; 20] = [
+pub const MORE_OPTIONS: [&str; 21] = [
     "arrivals",
     "baseline",
     "compare-policies",
@@ -44,6 +45,7 @@ pub const MORE_OPTIONS: [&str; 20] = [
     "rate",
     "scale",
     "seed",
+    "size-for",
     "slo",
     "tolerance",
     "users",
@@ -217,6 +219,9 @@ pub struct LoadSummary {
     /// The trace of one failed request for each kind of error, such as `status 502`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub error_traces: BTreeMap<String, TraceId>,
+    /// The cut to make, if the run is a ranking that has chosen one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cut: Option<ChosenCut>,
 }
 
 /// A reason to distrust a run, or a check that it failed.

@@ -112,6 +112,7 @@ impl Row {
                 );
             }
             Content::Html => ("The page.", "text/html", json!({ "type": "string" })),
+            Content::Markdown => ("The text.", "text/markdown", json!({ "type": "string" })),
             Content::Events(event) => (
                 "The schema describes one event, with its `data` parsed as JSON.",
                 "text/event-stream",

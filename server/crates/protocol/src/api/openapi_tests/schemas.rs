@@ -6,7 +6,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
 use crate::api::deployment::WasmForm;
-use crate::api::endpoint::{EventStream, Html, JsonLines, Wasm};
+use crate::api::endpoint::{EventStream, Html, JsonLines, Markdown, Wasm};
 use crate::api::{
     event_log, faults, heatmap, load_tests, logs, placement, policies, queues, rows, search, traces,
 };
@@ -18,6 +18,7 @@ pub(in crate::api) enum Content {
     Wasm,
     WasmForm,
     Html,
+    Markdown,
     Json(Value),
     Events(Value),
     JsonLines(Value),
@@ -53,6 +54,12 @@ impl Body for WasmForm {
 impl Body for Html {
     fn content(_: &mut SchemaGenerator) -> Content {
         Content::Html
+    }
+}
+
+impl Body for Markdown {
+    fn content(_: &mut SchemaGenerator) -> Content {
+        Content::Markdown
     }
 }
 
