@@ -28,6 +28,27 @@ pub struct Question {
 }
 
 impl Question {
+    /// Asks which cut is best.
+    pub fn of_ranking(handlers: Vec<HandlerName>) -> Self {
+        Self {
+            test: LoadTestRequest {
+                rank: true,
+                ..LoadTestRequest::default()
+            },
+            handlers,
+            subject: "the monolith and its possible cuts".to_owned(),
+        }
+    }
+
+    /// Says what the measurement does.
+    pub fn course(&self) -> &'static str {
+        if self.test.rank {
+            "Cleave measures the cost of each cut and kills its process. Then it tests the best one while it is slow or busy."
+        } else {
+            "The report opens with the costs. Then handlers are killed, slowed down and kept busy, to show what the split brings."
+        }
+    }
+
     pub fn of_change(before: &Placement, after: &Placement) -> Self {
         let [base, other] = ComparedPlacement::pair(before, after);
         let new_groups = after.groups.iter().filter(|group| !before.groups.contains(group));

@@ -8,7 +8,8 @@ use cleave_protocol::api::load_tests::{ComparedPlacement, DURATION_MAX_S, LoadTe
 use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::{Cut, HandlerName, TransportOptions};
 
-use self::subjects::{Field, FieldKind, Subject};
+use self::subjects::{Field, FieldKind, SIZE_FOR, Subject};
+use crate::first_steps::Question;
 use crate::headlines::sentence_case;
 
 /// Texts of the fields. Empty ones mean the default.
@@ -23,12 +24,17 @@ pub struct LoadForm {
 }
 
 impl LoadForm {
-    /// Returns the form that measures the split of these handlers, or of all if there are none.
-    pub fn for_split(handlers: &[HandlerName], scenario: String) -> Self {
+    /// Returns the form that ranks the cuts, or measures the split of the question's handlers, or else of all.
+    pub fn for_question(question: &Question, scenario: String, size_for: String) -> Self {
+        let (subject, handlers) = match question.handlers.as_slice() {
+            _ if question.test.rank => ("rank", &[][..]),
+            [] => ("together-apart", &[][..]),
+            handlers => ("split", handlers),
+        };
         let names = Vec::from_iter(handlers.iter().map(HandlerName::as_str)).join(", ");
         Self {
-            subject: if handlers.is_empty() { "together-apart" } else { "split" }.to_owned(),
-            texts: [("handlers", names)].into(),
+            subject: subject.to_owned(),
+            texts: [("handlers", names), (SIZE_FOR.name, size_for)].into(),
             scenario,
         }
     }
@@ -39,6 +45,7 @@ impl LoadForm {
         let scenario = self.scenario.trim();
         let mut request = LoadTestRequest {
             scenario: (subject.has_scenario() && !scenario.is_empty()).then(|| scenario.to_owned()),
+            rank: subject.value == "rank",
             verify: subject.value == "verify",
             predict: subject.value == "predict",
             ..LoadTestRequest::default()
@@ -88,7 +95,8 @@ fn set(request: &mut LoadTestRequest, field: &Field, text: &str, current: &Place
         }
         "thresholds" => request.thresholds = parts.into_iter().map(str::to_owned).collect(),
         "name" => request.name = Some(text.to_owned()),
-        "handlers" => request.split = handlers(&parts.join(","))?,
+        "handlers" => request.split = cuts(&parts.join(","))?,
+        "size-for" => *request = std::mem::take(request).with_sizes_for(optional_rate(text)?),
         "benefits" => *request = std::mem::take(request).with_faults(),
         "focus" => request.focus = true,
         "run" => request.repeat = Some(text.parse().map_err(|_| "Enter the number of a stored run.")?),
@@ -129,17 +137,23 @@ fn placement(text: &str, current: &Placement) -> Result<ComparedPlacement, Strin
     Ok(ComparedPlacement::new(&base.with_transport_options(options)))
 }
 
-/// Parses one or more names of handlers.
-fn handlers(text: &str) -> Result<Vec<Cut>, String> {
-    let names: Vec<&str> = text.split([',', ' ']).filter(|name| !name.is_empty()).collect();
+/// Parses one or more cuts, such as `cart + checkout, ad`.
+fn cuts(text: &str) -> Result<Vec<Cut>, String> {
+    let joined = Vec::from_iter(text.split('+').map(str::trim)).join("+");
+    let names: Vec<&str> = joined.split([',', ' ']).filter(|name| !name.is_empty()).collect();
     if names.is_empty() {
         return Err("Enter the name of a handler.".to_owned());
     }
-    let parse = |name: &str| {
-        name.parse::<Cut>()
-            .map_err(|error| format!("{}.", sentence_case(&error.to_string())))
-    };
+    let parse = |text: &str| text.parse::<Cut>().map_err(|error| format!("{}.", sentence_case(&error.reason)));
     names.into_iter().map(parse).collect()
+}
+
+/// Parses requests per second. An empty text names no rate.
+pub fn optional_rate(text: &str) -> Result<Option<f64>, String> {
+    match text.trim() {
+        "" => Ok(None),
+        text => number(text, RATE_MAX).map(Some),
+    }
 }
 
 /// Parses a number above 0.
@@ -192,6 +206,17 @@ mod tests {
             "load --split=cart --split=ad",
         );
         check(
+            "split",
+            &[("handlers", "checkout + cart,ad email"), ("size-for", "500")],
+            "load --split=cart+checkout --split=ad --split=email --size-for=500",
+        );
+        check("rank", &[], "load --rank");
+        check(
+            "rank",
+            &[("handlers", "ad+cart"), ("size-for", " 2.5 ")],
+            "load --rank --split=ad+cart --size-for=2.5",
+        );
+        check(
             "placements",
             &[
                 ("placements", "monolith, split+uds+2ms"),
@@ -203,7 +228,7 @@ mod tests {
         check(
             "faults",
             &[("compare-policies", "on")],
-            "load --compare-policies --faults=killed,slow,overloaded",
+            "load --compare-policies --faults=killed,slow,busy,overloaded",
         );
         check("scale", &[("scale", "cart=2")], "load --scale=cart=2");
         check(
@@ -226,8 +251,9 @@ mod tests {
     fn invalid_texts_name_their_field() {
         for text in ["many", "0", "-5", "NaN", "1e9", "5, x"] {
             assert_eq!(command("", &[("rate", text)]), Err("rate"), "{text}");
+            assert_eq!(command("rank", &[("size-for", text)]), Err("size-for"), "{text}");
         }
-        for text in ["", " , ", "cart/ad"] {
+        for text in ["", " , ", "cart/ad", "cart+", "cart+,ad"] {
             assert_eq!(command("split", &[("handlers", text)]), Err("handlers"));
         }
         for text in ["apart", "apart, x.toml", "together, apart+far"] {

@@ -1,8 +1,9 @@
 //! Placement changes on the map: the target of a drop and the resulting placement.
 //!
 //! A move changes only the node of one handler. Not here: its cost (`map/prediction.rs`), the layout, which the server
-//! computes, the history (`map/history.rs`) and hidden handlers (`map/find.rs`).
+//! computes, the history (`map/history.rs`), hidden handlers (`map/find.rs`) and the cut of a ranking (`map/cut.rs`).
 
+pub mod cut;
 pub mod find;
 pub mod history;
 pub mod prediction;

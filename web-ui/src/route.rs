@@ -66,6 +66,8 @@ pub enum Route {
 pub struct MapUrl {
     /// Proposed change.
     pub change: Option<Move>,
+    /// Number of the stored ranking whose chosen cut is shown.
+    pub cut_of_run: Option<u32>,
     /// Selected moment, in ms since the Unix epoch. `None` shows live data.
     pub at_unix_ms: Option<u64>,
     /// Handler or edge in the side panel.
@@ -250,6 +252,7 @@ fn parse_map_url(query: &str) -> MapUrl {
             handler,
             target: name("with"),
         }),
+        cut_of_run: parameter(query, "cut").and_then(|run| run.parse().ok()),
         at_unix_ms: parameter(query, "at").and_then(|at| at.parse().ok()),
         shown: parameter(query, "show").and_then(|shown| Subject::parse(&shown)),
         hidden: parameter(query, "hide")
@@ -269,6 +272,7 @@ fn map_parameters(address: &MapUrl) -> Vec<(&'static str, String)> {
         out.push(("move", change.handler.to_string()));
         out.extend(change.target.iter().map(|with| ("with", with.to_string())));
     }
+    out.extend(given("cut", address.cut_of_run));
     out.extend(address.at_unix_ms.map(|at| ("at", at.to_string())));
     out.extend(address.shown.iter().map(|shown| ("show", shown.to_parameter())));
     if !address.hidden.is_empty() {
@@ -392,6 +396,7 @@ mod tests {
                     handler: HandlerName::parse("cart").unwrap(),
                     target: Some(HandlerName::parse("frontend").unwrap()),
                 }),
+                cut_of_run: Some(7),
                 at_unix_ms: Some(1_790_000_000_000),
                 shown: Subject::parse("frontend..cart"),
                 hidden: ["ad", "email-2"]

@@ -59,8 +59,13 @@ const PLACEMENTS: Field = field(
 );
 const BENEFITS: Field = field(
     "benefits",
-    "Then kill and slow down handlers, to see what it brings",
+    "Then test what it brings while a handler is killed, slow or busy",
     Flag(""),
+);
+pub const SIZE_FOR: Field = field(
+    "size-for",
+    "Size the services for requests per second",
+    Optional("optional"),
 );
 const DELAY: Field = field(
     "delay",
@@ -105,9 +110,20 @@ pub const GROUPS: [(&str, &[Subject]); 3] = [
 
 const COSTS: &[Subject] = &[
     Subject {
+        value: "rank",
+        label: "Ranking: which cut is best, and how large is each service?",
+        fields: &[
+            field("handlers", "Also rank these cuts", Optional("such as a+b, c")),
+            SIZE_FOR,
+            TIME,
+            NAME,
+        ],
+        more: &[DELAY, SEED],
+    },
+    Subject {
         value: "together-apart",
         label: "Together and apart: what does a split cost?",
-        fields: &[RATES, TIME, THRESHOLDS, NAME, BENEFITS],
+        fields: &[RATES, TIME, THRESHOLDS, NAME, SIZE_FOR, BENEFITS],
         more: OF_COMPARISON,
     },
     Subject {
@@ -116,13 +132,14 @@ const COSTS: &[Subject] = &[
         fields: &[
             field(
                 "handlers",
-                "Handlers to split off",
-                Required("names, separated by commas"),
+                "Handlers to split off; + joins them in one process",
+                Required("such as a+b, c"),
             ),
             RATES,
             TIME,
             THRESHOLDS,
             NAME,
+            SIZE_FOR,
             BENEFITS,
         ],
         more: OF_COMPARISON,
@@ -130,7 +147,7 @@ const COSTS: &[Subject] = &[
     Subject {
         value: "current-together",
         label: "Together and the current placement",
-        fields: &[RATES, TIME, THRESHOLDS, NAME, BENEFITS],
+        fields: &[RATES, TIME, THRESHOLDS, NAME, SIZE_FOR, BENEFITS],
         more: OF_COMPARISON,
     },
     Subject {
@@ -143,6 +160,7 @@ const COSTS: &[Subject] = &[
             TIME,
             THRESHOLDS,
             NAME,
+            SIZE_FOR,
             BENEFITS,
         ],
         more: OF_COMPARISON,
@@ -168,7 +186,7 @@ const EFFECTS: &[Subject] = &[
         value: "faults",
         label: "Fault injection: which operations fail when a handler does?",
         fields: &[
-            field("faults", "Faults to inject", Preset("killed, slow, overloaded")),
+            field("faults", "Faults to inject", Preset("killed, slow, busy, overloaded")),
             field("fault-handlers", "Handlers that fail", Optional("all")),
             RATE,
             field("seconds", "Seconds of each fault", Optional("2")),

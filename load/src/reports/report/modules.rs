@@ -49,7 +49,7 @@ impl Report {
 
     /// Returns the cut that a ranking has chosen, with the versions for which that holds.
     pub(super) fn chosen_cut(&self) -> Option<ChosenCut> {
-        let chosen = self.ranking.as_ref()?.chosen_cut()?;
+        let chosen = self.ranking.as_ref()?.chosen()?;
         let version = |module: &ModuleVersion| (module.name.clone(), module.version.clone());
         Some(ChosenCut {
             handlers: chosen.cut.handlers().to_vec(),

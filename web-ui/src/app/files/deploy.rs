@@ -214,8 +214,8 @@ impl Deploy {
         });
     }
 
-    /// Returns the button that measures what was deployed: again for a new version on a report, and else for the first time.
-    fn measure_button(self, pending: Memo<usize>) -> AnyView {
+    /// Returns the buttons that measure what was deployed: again for a new version on a report, and else for the first time.
+    fn measure_buttons(self, pending: Memo<usize>) -> AnyView {
         let navigation = navigation();
         let is_repetition = move || {
             self.has_replaced.get()
@@ -226,20 +226,22 @@ impl Deploy {
         };
         let again: MeasureAgain = expect_context();
         let change: LastChange = expect_context();
+        let deployed = move || {
+            let name = |offer: &Offer| Some(offer.deployed()?.name.clone());
+            self.offers.with(|offers| Vec::from_iter(offers.iter().filter_map(name)))
+        };
+        let rank = move |_| {
+            self.is_open.set(false);
+            change.ask_for_ranking(deployed());
+            navigation.go(&Route::Map(MapUrl::default()));
+        };
         let measure = move |_| {
             self.is_open.set(false);
             if is_repetition() {
                 return again.request();
             }
 
-            let offers = self.offers.get();
-            change.ask_about(
-                offers
-                    .iter()
-                    .filter_map(|offer| Some(offer.deployed()?.name.clone()))
-                    .collect(),
-                None,
-            );
+            change.ask_about(deployed(), None);
             navigation.go(&Route::Map(MapUrl::default()));
         };
 
@@ -252,7 +254,8 @@ impl Deploy {
             pending.get() > 0 || self.is_busy.get() || self.offers.with(|offers| offers.iter().all(is_whole))
         };
         view! {
-            <button class="btn go" type="button" data-action="measure-deployed" hidden=is_hidden on:click=measure>
+            <button class="btn go" type="button" data-action="rank-deployed" hidden=move || is_hidden() || is_repetition() on:click=rank>"Rank the cuts"</button>
+            <button class="btn" class:go=is_repetition type="button" data-action="measure-deployed" hidden=is_hidden on:click=measure>
                 {move || if is_repetition() { "Measure again" } else { "Measure the split" }}
             </button>
         }
@@ -321,7 +324,7 @@ impl Deploy {
                 <button class="btn go" type="submit" data-action="deploy" hidden=move || !asks() disabled=move || plan.with(Vec::is_empty)>
                     {label}
                 </button>
-                {self.measure_button(pending)}
+                {self.measure_buttons(pending)}
                 <button class="btn" type="button" data-action="close-deploy" on:click=move |_| self.is_open.set(false)>
                     {move || if asks() { "Cancel" } else { "Close" }}
                 </button>

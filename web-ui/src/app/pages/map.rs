@@ -2,10 +2,11 @@
 //! can be moved between nodes; the page shows the predicted and the measured cost. Faults can be injected into handlers
 //! and edges. Services that do not run in Cleave are in `map/external.rs`.
 //!
-//! The address holds the proposed change, the selected moment, the side panel and the hidden handlers. The server
+//! The address holds the proposed change or cut, the selected moment, the side panel and the hidden handlers. The server
 //! computes the layout. The old layout stays visible until the next one arrives. Past and present use the same data
 //! structures.
 
+mod chosen_cut;
 mod drawing;
 mod external;
 mod faults;
@@ -34,6 +35,7 @@ use cleave_protocol::api::placement::PlacementStatus;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
+use self::chosen_cut::ShownRanking;
 use self::external::ExternalState;
 use self::first_steps::FirstSteps;
 use self::placement_toggle::PlacementToggle;
@@ -86,6 +88,7 @@ pub struct MapState {
     found: Memo<Vec<HandlerName>>,
     health_issues: Memo<Vec<HealthIssue>>,
     change: placement_change::ChangeState,
+    ranking: ShownRanking,
 }
 
 pub fn page() -> AnyView {
@@ -129,7 +132,7 @@ fn handlers_page(services: ExternalState) -> AnyView {
             {placement_toggle::buttons(toggle)} {steps.buttons()} {find_bar::bar(view)} {external::import_button()} {app_link(live)}
         </div>
         <div class="map-status">{steps.hint()} {placement_toggle::status(toggle)}</div>
-        <div class="map-dock">{placement_change::panel(view)} {traffic::card(live, traffic)}</div>
+        <div class="map-dock">{chosen_cut::panel(view)} {placement_change::panel(view)} {traffic::card(live, traffic)}</div>
         <div class="map-area">
             <div class="map-main">
                 <section class="card map-card">
@@ -199,6 +202,7 @@ impl MapState {
             found: find_bar::matches(address, layout),
             health_issues: issues,
             change,
+            ranking: ShownRanking::follow(address),
         };
         view.refresh_layout();
         view

@@ -434,6 +434,14 @@ impl LoadTestRequest {
         self
     }
 
+    /// Adds the cores and replicas that each service needs for a rate, if there is one.
+    #[must_use]
+    pub fn with_sizes_for(mut self, rate_per_s: Option<f64>) -> Self {
+        let option = rate_per_s.map(|rate| ("size-for".to_owned(), rate.to_string()));
+        self.more_options.extend(option);
+        self
+    }
+
     /// Returns the map's traffic: a load test that only keeps the application busy.
     pub fn traffic(scenario: Option<String>) -> Self {
         // A warm-up is not analysed, so the test ends at once when it is stopped.

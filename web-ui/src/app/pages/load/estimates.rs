@@ -5,6 +5,7 @@ use leptos::prelude::*;
 
 use super::progress::CurrentTest;
 use crate::app::optional::OptionalSignal;
+use crate::format::plural;
 use crate::interval_axis::IntervalAxis;
 
 pub fn list(test: CurrentTest) -> AnyView {
@@ -24,7 +25,22 @@ pub fn list(test: CurrentTest) -> AnyView {
         let estimate = Memo::new(move |_| estimates.with(|all| all.get(index).cloned().unwrap_or_default()));
         row(estimate, axis)
     };
-    view! { <For each=indexes key=|index| *index children=row_at /> }.into_any()
+    view! {
+        <div class="load-estimates" hidden=move || estimates.with(Vec::is_empty)>
+            <p class="small soft">"Added time so far, with its 95 % confidence interval:"</p>
+            <For each=indexes key=|index| *index children=row_at />
+        </div>
+    }
+    .into_any()
+}
+
+/// Says what was measured, and how often.
+fn subject(estimate: &LoadEstimate) -> String {
+    let pairs = plural(estimate.pairs, "pair", "pairs");
+    match estimate.operation.as_str() {
+        "" => pairs,
+        operation => format!("“{operation}”, {pairs}"),
+    }
 }
 
 fn row(estimate: Memo<LoadEstimate>, axis: Memo<IntervalAxis>) -> AnyView {
@@ -33,11 +49,13 @@ fn row(estimate: Memo<LoadEstimate>, axis: Memo<IntervalAxis>) -> AnyView {
     let from_right = move |ns: i64| format!("{:.1}%", 100.0 - axis.get().percent(ns));
     view! {
         <p class="small load-estimate" data-estimate="">
+            <span class="load-side" translate="no">{move || estimate.get().placement}</span>
             <span class="interval" aria-hidden="true" title="The bar is the 95 % confidence interval. The line is no difference.">
                 <i style:left=move || from_left(interval().0) style:right=move || from_right(interval().1)></i>
                 <b style:left=move || from_left(0)></b>
             </span>
-            <span>{move || format!("So far, {}", estimate.get())}</span>
+            <span>{move || estimate.with(LoadEstimate::added_time)}</span>
+            <span class="soft load-operation">{move || estimate.with(subject)}</span>
         </p>
     }
     .into_any()

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use cleave_protocol::TraceId;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::load_runs::LoadReportQuery;
+use cleave_protocol::api::load_runs::{ChosenCut, LoadReportQuery};
+use cleave_protocol::api::load_tests::LoadSummary;
+use cleave_protocol::api::problem::Problem;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
@@ -12,11 +14,12 @@ use super::progress::{self, CurrentTest};
 use super::repetition::MeasureAgain;
 use crate::app::components::report_frame::report_frame;
 use crate::app::components::{async_state, badges, confirm};
-use crate::app::live::{FetchState, fetch_on_connect, store_result};
+use crate::app::live::{FetchState, fetch_on_connect, follow, store_result};
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
 use crate::app::{api, shell};
-use crate::route::Route;
+use crate::map::cut;
+use crate::route::{MapUrl, Route};
 
 /// Returns the page of a run. With a `baseline`, it begins with what has changed since that run.
 pub fn page(run: u32, baseline: Option<u32>) -> AnyView {
@@ -31,24 +34,25 @@ pub fn page(run: u32, baseline: Option<u32>) -> AnyView {
         .query(&LoadReportQuery { baseline })
         .url()
         .to_owned();
+    let markdown = endpoints::LOAD_RUN_MARKDOWN.at(run).query(&LoadReportQuery { baseline });
+    let test = progress::poll();
+    let is_incomplete =
+        Memo::new(move |_| test.with(progress::is_running) && test.and_then(|test| test.run) == Some(run));
 
     // The frame would show an error as JSON. These requests fail for the same reasons as the report, so they come first.
     let checked: RwSignal<FetchState<()>> = RwSignal::new(FetchState::Loading);
-    let error_traces = RwSignal::new(BTreeMap::new());
+    let summary = RwSignal::new(LoadSummary::default());
     let read = move || {
         spawn_local(async move {
-            let outcome = match baseline {
-                Some(baseline) => api::fetch(&endpoints::LOAD_RUN_DIFF.at(run).with("baseline", baseline))
-                    .await
-                    .map(drop),
-                None => api::fetch(&endpoints::LOAD_RUN_SUMMARY.at(run))
-                    .await
-                    .map(|summary| _ = error_traces.try_set(summary.error_traces)),
-            };
-            store_result(checked, outcome);
+            let outcome = fetch_summary(run, baseline).await;
+            store_result(checked, outcome.map(|fetched| _ = summary.try_set(fetched)));
         });
     };
-    fetch_on_connect(read);
+    fetch_on_connect(move || {
+        // A ranking can choose its cut after it was first stored.
+        follow(is_incomplete);
+        read();
+    });
 
     let remove = confirm::button(
         "Delete",
@@ -60,9 +64,6 @@ pub fn page(run: u32, baseline: Option<u32>) -> AnyView {
             });
         },
     );
-    let test = progress::poll();
-    let is_incomplete =
-        Memo::new(move |_| test.with(progress::is_running) && test.and_then(|test| test.run) == Some(run));
     let error = move || test.and_then(|test| test.error.clone().filter(|_| test.run == Some(run)));
     let page = source.clone();
     let frame = move || {
@@ -77,11 +78,12 @@ pub fn page(run: u32, baseline: Option<u32>) -> AnyView {
         |run| view! { <a class="btn small" href=Route::Load(Some(run)).path()>{format!("Run {run}")}</a> },
     );
     let actions = view! {
-        <div class="buttons">
+        <div class="buttons load-actions">
             {again.button(run, test)}
             {earlier}
             <a class="btn small" href="/load">"All runs"</a>
-            <a class="btn small" href=source download=format!("load-test-{run}.html")>"Download"</a>
+            <a class="btn small" data-action="save-html" href=source download=format!("load-test-{run}.html")>"Save as HTML"</a>
+            <a class="btn small" data-action="save-markdown" href=markdown.url().to_owned() download=format!("load-test-{run}.md")>"Markdown"</a>
             <a class="btn small" href=endpoints::LOAD_RUN.at(run).url().to_owned() download=format!("load-test-{run}.json")>"JSON"</a>
             {remove}
         </div>
@@ -91,8 +93,32 @@ pub fn page(run: u32, baseline: Option<u32>) -> AnyView {
         {again.follow(run, test)}
         {move || is_incomplete.get().then(|| benefits_follow(test))}
         {move || error().map(|error| view! { <p class="bad small" role="alert">{error}</p> })}
-        {move || trace_links(error_traces.get())}
+        {move || summary.with(|summary| summary.cut.as_ref().map(|chosen| cut_link(run, chosen)))}
+        {move || summary.with(|summary| trace_links(summary.error_traces.clone()))}
         {async_state::single(checked, read, move || frame.clone().into_any())}
+    }
+    .into_any()
+}
+
+/// Returns the summary of a run, unless it cannot be compared with the baseline.
+async fn fetch_summary(run: u32, baseline: Option<u32>) -> Result<LoadSummary, Problem> {
+    if let Some(baseline) = baseline {
+        api::fetch(&endpoints::LOAD_RUN_DIFF.at(run).with("baseline", baseline)).await?;
+    }
+    api::fetch(&endpoints::LOAD_RUN_SUMMARY.at(run)).await
+}
+
+/// Links the cut of a ranking to the map, where it can be applied.
+fn cut_link(run: u32, chosen: &ChosenCut) -> AnyView {
+    let map = Route::Map(MapUrl {
+        cut_of_run: Some(run),
+        ..MapUrl::default()
+    });
+    view! {
+        <p class="buttons load-cut">
+            <span class="small">{format!("Chosen cut: {}", cut::describe(chosen))}</span>
+            <a class="btn small go" data-action="show-cut" href=map.path()>"Show it on the map"</a>
+        </p>
     }
     .into_any()
 }
@@ -101,7 +127,7 @@ fn benefits_follow(test: CurrentTest) -> AnyView {
     view! {
         <section class="card" aria-label="Current load test" data-benefits="">
             <div class="card-head"><h2>"What the split brings follows"</h2>{progress::stop_button()}</div>
-            <p class="small">"The costs below are complete. Handlers of the compared sides are now killed and slowed down. Other requests do not reach them. A deployment ends this part."</p>
+            <p class="small">"The costs below are complete. Handlers of the compared sides are now killed, slowed down and kept busy. Other requests do not reach them. A deployment ends this part."</p>
             <p class="soft small" role="status">{move || test.map(progress::phase)}</p>
         </section>
     }

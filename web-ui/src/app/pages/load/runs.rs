@@ -7,8 +7,8 @@ use cleave_protocol::api::load_tests::LoadWarning;
 use leptos::prelude::*;
 
 use super::progress::CurrentTest;
-use crate::app::components::async_state;
 use crate::app::components::table::{Column, table};
+use crate::app::components::{async_state, prose};
 use crate::app::live::{FetchState, fetch_items_into, follow, live};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::shell;
@@ -135,8 +135,13 @@ fn row(run: &LoadRun, selected: SelectedRuns) -> AnyView {
         return view! { <tr><td></td><td class="num">{id}</td><td colspan="8" class="bad">{reason.clone()}</td></tr> }
             .into_any();
     }
+    // A ranking has up to nine sides. Its verdict says more than their times.
+    let placements = match run.verdict {
+        Some(_) => run.placements.get(..1).unwrap_or_default(),
+        None => &run.placements[..],
+    };
     let each = |text: fn(&LoadRunPlacement) -> String| {
-        let texts = run.placements.iter().map(text);
+        let texts = placements.iter().map(text);
         texts
             .map(|text| view! { <span class="load-value">{text}</span> })
             .collect_view()
@@ -148,7 +153,8 @@ fn row(run: &LoadRun, selected: SelectedRuns) -> AnyView {
     let warning = |warning: &LoadWarning| {
         view! { " " <span class="state bad" title=warning.text.clone()>{warning.kind.label()}</span> }
     };
-    let verdict = run.warnings.iter().map(warning).collect_view();
+    let warnings = run.warnings.iter().map(warning).collect_view();
+    let verdict = run.verdict.as_ref().map(|text| view! { <p class="small">{prose::with_code(text)}</p> });
     let stopped = run
         .interrupted
         .then(|| view! { " " <span class="state soft">"stopped early"</span> });
@@ -158,7 +164,7 @@ fn row(run: &LoadRun, selected: SelectedRuns) -> AnyView {
         <tr data-run=id.to_string()>
             <td class="choice"><input type="checkbox" data-choose="" aria-label=format!("Compare run {id}") prop:checked=is_selected on:change=choose /></td>
             <td class="num"><a class="row-link" data-row="" href=Route::Load(Some(id)).path()>{id}</a></td>
-            <td>{label}{stopped}{verdict}</td>
+            <td>{label}{stopped}{warnings}{verdict}</td>
             <td>{each(|placement| placement.name.clone())}</td>
             <td class="num">{format::rate(run.rate_per_s)}</td>
             <td class="num">{each(|placement| duration(placement.p50_ns))}</td>

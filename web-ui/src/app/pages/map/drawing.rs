@@ -209,6 +209,8 @@ fn handler_box(view: MapState, name: HandlerName) -> AnyView {
     let hue = live.hue_class(name.clone());
     let wanted = name.clone();
     let is_match = move || view.found.with(|found| found.contains(&wanted));
+    let wanted = name.clone();
+    let is_in_cut = Memo::new(move |_| view.ranking.moves(&wanted));
     let is_failing = move || issue.is_some_and(|issue| issue.is_failing);
     let has_warning = move || issue.is_some_and(|issue| !issue.is_failing);
     let text = |issue: &HealthIssue| format!("{}: {}", issue.title, issue.sentence);
@@ -222,6 +224,7 @@ fn handler_box(view: MapState, name: HandlerName) -> AnyView {
             class:dragged=is_dragged
             class:faulty=move || fault.is_some()
             class:matching=is_match
+            class:in-cut=move || is_in_cut.get()
             draggable="false"
             aria-describedby="map-hint"
             on:pointerdown=begin

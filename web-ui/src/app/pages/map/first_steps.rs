@@ -1,4 +1,5 @@
 //! The first steps above the map: what Cleave is, and a button each to send traffic, to split, and to measure the cost.
+//! The button beside them ranks the cuts.
 //!
 //! The steps follow the state of the node, so they work in any order. Only the next one is a primary button, and
 //! the line below the buttons explains it.
@@ -57,7 +58,7 @@ impl FirstSteps {
                 (true, true) => Step::Measure,
             };
             view.address
-                .with(|address| address.change.is_none() && !traffic.is_choosing())
+                .with(|address| address.change.is_none() && address.cut_of_run.is_none() && !traffic.is_choosing())
                 .then_some(step)
         });
         let steps = Self {
@@ -126,6 +127,7 @@ impl FirstSteps {
                 <li>{self.split_button()}</li>
                 <li>{self.cost_button()}</li>
             </ol>
+            {self.rank_button()}
         }
         .into_any()
     }
@@ -265,12 +267,28 @@ impl FirstSteps {
         button.into_any()
     }
 
+    fn rank_button(self) -> AnyView {
+        let rank = move |_| {
+            self.traffic.ask_for_ranking();
+            if self.needs_form() {
+                self.traffic.choose(None);
+            } else {
+                self.traffic.measure(Vec::new(), Vec::new(), None);
+            }
+        };
+        view! {
+            <button class="btn small rank-cuts" data-action="rank-cuts" title="Measure which handlers are worth a process of their own"
+                disabled=move || self.cannot_send() on:click=rank>"Rank the cuts"</button>
+        }
+        .into_any()
+    }
+
     fn cost_button(self) -> AnyView {
         let class = self.class(Step::Measure);
         let measure = move |_| match self.compared() {
             Some(placements) if !self.needs_form() => {
                 self.traffic.ask_about_change(placements);
-                self.traffic.measure(Vec::new(), Vec::new());
+                self.traffic.measure(Vec::new(), Vec::new(), None);
             }
             _ => self.choose(None),
         };

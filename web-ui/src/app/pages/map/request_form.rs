@@ -15,7 +15,8 @@ use crate::app::api;
 use crate::app::components::prose;
 use crate::app::focus::focus;
 use crate::first_steps::Question;
-use crate::load_form::LoadForm;
+use crate::load_form::subjects::SIZE_FOR;
+use crate::load_form::{LoadForm, optional_rate};
 use crate::request_rows::{self, RequestRow};
 
 /// Returns the form. `problem` is the reason why the last requests were of no use.
@@ -25,17 +26,19 @@ pub fn form(traffic: Traffic, question: &Question, problem: Option<String>) -> A
     fetch_rows(&question.handlers, traffic.last_choice(), rows, problem);
 
     let chosen = Memo::new(move |_| rows.with(|rows| request_rows::chosen(rows)));
-    let start = move |action: fn(Traffic, Vec<RequestLine>, Vec<String>)| match chosen.get_untracked() {
-        Ok(lines) => action(
-            traffic,
-            lines,
-            rows.with_untracked(|rows| request_rows::unconfirmed(rows)),
-        ),
+    let unconfirmed = move || rows.with_untracked(|rows| request_rows::unconfirmed(rows));
+    let send = move |_| match chosen.get_untracked() {
+        Ok(lines) => traffic.send(lines, unconfirmed()),
         Err(error) => problem.set(Some(error)),
     };
+    let size_for = RwSignal::new(String::new());
     let submit = move |event: leptos::ev::SubmitEvent| {
         event.prevent_default();
-        start(Traffic::measure);
+        let rate = optional_rate(&size_for.get_untracked()).map_err(|error| format!("{}: {error}", SIZE_FOR.label));
+        match (chosen.get_untracked(), rate) {
+            (Ok(lines), Ok(rate)) => traffic.measure(lines, unconfirmed(), rate),
+            (Err(error), _) | (_, Err(error)) => problem.set(Some(error)),
+        }
     };
     let has_calls = move || {
         chosen.with(|chosen| {
@@ -49,8 +52,8 @@ pub fn form(traffic: Traffic, question: &Question, problem: Option<String>) -> A
     let scenario = move || chosen.with(|chosen| chosen.as_deref().ok().map(scenario_for));
     let file = move || scenario().map(|text| format!("data:application/toml,{}", encode(&text)));
     let load_form: RwSignal<LoadForm> = expect_context();
-    let handlers = question.handlers.clone();
-    let edit = move |_| load_form.set(LoadForm::for_split(&handlers, scenario().unwrap_or_default()));
+    let asked = question.clone();
+    let edit = move |_| load_form.set(LoadForm::for_question(&asked, scenario().unwrap_or_default(), size_for.get()));
 
     let count = Memo::new(move |_| rows.with(Vec::len));
     let is_loading = move || count.get() == 0;
@@ -61,12 +64,16 @@ pub fn form(traffic: Traffic, question: &Question, problem: Option<String>) -> A
             <p class="small soft">"Each line is GET /path, POST /path JSON, or a handler with its function and JSON."</p>
             <ul>{move || (0..count.get()).map(|index| row(rows, index, problem)).collect_view()}</ul>
             <p class="small warn" data-changes-data="" hidden=move || !has_calls()>"These are sent many times, which may change data."</p>
-            <p class="small soft">"After the costs, Cleave kills and slows down handlers, to show what the split brings."</p>
+            <label class="small request-size">
+                <span>{SIZE_FOR.label}</span>
+                <input name=SIZE_FOR.name inputmode="decimal" autocomplete="off" placeholder="optional" on:input=move |event| size_for.set(event_target_value(&event)) />
+            </label>
+            <p class="small soft">{question.course()}</p>
             <p class="buttons">
                 <button class="btn small go" type="submit" data-action="measure" disabled=is_loading>
                     {move || if has_calls() { "Call and measure" } else { "Measure" }}
                 </button>
-                <button class="btn small" type="button" data-action="send-chosen" disabled=is_loading on:click=move |_| start(Traffic::send)>"Only send traffic"</button>
+                <button class="btn small" type="button" data-action="send-chosen" disabled=is_loading on:click=send>"Only send traffic"</button>
                 <a class="btn small" data-action="edit-scenario" href="/load" hidden=move || chosen.with(Result::is_err) on:click=edit>"Edit as a scenario"</a>
                 <a class="btn small" data-action="save-scenario" href=file download=SCENARIO_FILE hidden=move || chosen.with(Result::is_err)>"Save as a scenario"</a>
                 {traffic.close_button()}

@@ -1,4 +1,5 @@
-//! Measures a placement change in the same way as `cleave load --split --faults`. Its costs open the report.
+//! Measures a placement change in the same way as `cleave load --split --faults`, or ranks the cuts. Its costs open
+//! the report.
 //!
 //! The measurement outlives the page. Its card stays until the user closes it or the placement changes again.
 
@@ -87,6 +88,14 @@ impl LastChange {
             self.last_choice.set_value(Vec::from_iter(chosen));
             self.measurement.set(Measurement::Choosing(None));
         });
+    }
+
+    /// Lets the map ask for the requests with which the cuts are ranked. They should reach these handlers.
+    pub fn ask_for_ranking(self, names: Vec<HandlerName>) {
+        self.shown.set_value(None);
+        self.ask(Question::of_ranking(names));
+        self.last_choice.set_value(Vec::new());
+        self.measurement.set(Measurement::Choosing(None));
     }
 
     fn ask(self, question: Question) {
@@ -222,6 +231,10 @@ impl Traffic {
         self.change.placements.set(Some((before, after)));
     }
 
+    pub fn ask_for_ranking(self) {
+        self.change.ask(Question::of_ranking(Vec::new()));
+    }
+
     /// Opens the form for requests.
     pub fn choose(self, problem: Option<&str>) {
         self.change
@@ -229,15 +242,16 @@ impl Traffic {
             .set(Measurement::Choosing(problem.map(sentence_case)));
     }
 
-    /// Answers the question with these requests, or else with those that the node chooses.
-    pub fn measure(self, lines: Vec<RequestLine>, unconfirmed: Vec<String>) {
+    /// Answers the question with these requests, or else with those that the node chooses. The report has the sizes
+    /// for `size_for_per_s`.
+    pub fn measure(self, lines: Vec<RequestLine>, unconfirmed: Vec<String>, size_for_per_s: Option<f64>) {
         let Some(question) = self.change.question.get_untracked() else {
             return;
         };
         let request = LoadTestRequest {
             scenario: self.adopt(lines),
             unconfirmed,
-            ..question.test
+            ..question.test.with_sizes_for(size_for_per_s)
         };
 
         let measurement = self.change.measurement;
@@ -305,7 +319,7 @@ impl Traffic {
                     <p class="small">{format!("Comparing {names}, with the map paused. ")}<span class="soft">{phase}</span></p>
                     {progress::notices(self.test)}
                     {estimates::list(self.test)}
-                    <p class="small soft">"Each side runs in processes of its own. The report opens with the costs, and the tests with faults follow."</p>
+                    <p class="small soft">"Each side runs in processes of its own. " {question.course()}</p>
                 };
                 (text.into_any(), progress::stop_button())
             }

@@ -25,16 +25,23 @@ pub struct LoadEstimate {
     pub pairs: u64,
 }
 
+impl LoadEstimate {
+    /// Returns the added time with its interval: `+1.20 ms (+900 µs to +1.50 ms)`.
+    pub fn added_time(&self) -> String {
+        let (low, high) = self.interval_ns;
+        let [added, low, high] = [self.added_ns, low, high].map(signed);
+        format!("{added} ({low} to {high})")
+    }
+}
+
 /// Formats it as `"pay" in apart: +1.20 ms (+900 µs to +1.50 ms) after 40 pairs`.
 impl fmt::Display for LoadEstimate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.operation.is_empty() {
             write!(f, "\"{}\" in ", self.operation)?;
         }
-        let (low, high) = self.interval_ns;
-        let [added, low, high] = [self.added_ns, low, high].map(signed);
         let pairs = plural(self.pairs, "pair", "pairs");
-        write!(f, "{}: {added} ({low} to {high}) after {pairs}", self.placement)
+        write!(f, "{}: {} after {pairs}", self.placement, self.added_time())
     }
 }
 
