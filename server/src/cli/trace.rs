@@ -3,6 +3,7 @@
 mod arrival;
 pub(super) mod causes;
 mod export;
+mod folding;
 mod import;
 mod log_lines;
 mod pagination;
@@ -24,6 +25,7 @@ use cleave_protocol::{EdgePattern, HandlerName, TraceId};
 use cleave_spans::otlp::service_slug;
 
 use export::export;
+use folding::Folding;
 pub(super) use import::import_for_map;
 pub(super) use selector::Selector;
 
@@ -67,6 +69,10 @@ pub(super) struct TraceArgs {
     #[arg(conflicts_with_all = FILTERS, conflicts_with = "sort", value_parser = Selector::parse)]
     id: Option<Selector>,
 
+    /// With a trace: list repeated calls one by one
+    #[arg(long, requires = "id")]
+    details: bool,
+
     /// Import files and folders with JSON of OTLP, Jaeger or Zipkin, also as gzip. A damaged file is skipped; the exit code is then 1
     #[arg(long, value_name = "PATH", num_args = 1.., conflicts_with_all = FILTERS, conflicts_with_all = ["id", "export"])]
     import: Vec<PathBuf>,
@@ -96,6 +102,10 @@ enum TraceCommand {
         /// ID of the trace, its first digits, or `last`; every HTTP response has the ID in the `x-trace-id` header
         #[arg(value_parser = Selector::parse)]
         id: Selector,
+
+        /// List repeated calls one by one
+        #[arg(long)]
+        details: bool,
 
         /// Write it to a file as OTLP JSON
         #[arg(long, value_name = "FILE", value_parser = report_path::parser())]
@@ -164,11 +174,21 @@ struct ListArgs {
 
 pub(super) async fn run(args: &TraceArgs) -> Result<(), Error> {
     let list = match (&args.command, &args.id) {
-        (Some(TraceCommand::Show { id, export, remote }), _) => {
-            return show(remote, id, export.as_deref()).await;
+        (
+            Some(TraceCommand::Show {
+                id,
+                details,
+                export,
+                remote,
+            }),
+            _,
+        ) => {
+            return show(remote, id, *details, export.as_deref()).await;
         }
         (Some(TraceCommand::Ls(list)), _) => list.as_ref(),
-        (None, Some(id)) => return show(&args.list.remote, id, args.list.export.as_deref()).await,
+        (None, Some(id)) => {
+            return show(&args.list.remote, id, args.details, args.list.export.as_deref()).await;
+        }
         (None, None) if !args.import.is_empty() => return import::run(&args.list.remote, &args.import).await,
         (None, None) => &args.list,
     };
@@ -188,7 +208,7 @@ pub(super) async fn run(args: &TraceArgs) -> Result<(), Error> {
     }
 }
 
-async fn show(remote: &Remote, selector: &Selector, file: Option<&Path>) -> Result<(), Error> {
+async fn show(remote: &Remote, selector: &Selector, details: bool, file: Option<&Path>) -> Result<(), Error> {
     let client = remote.client();
     let id = selector.find(&client).await?;
     let detail = arrival::fetch(&client, id).await?;
@@ -202,7 +222,8 @@ async fn show(remote: &Remote, selector: &Selector, file: Option<&Path>) -> Resu
     let first_lines = endpoints::LOGS.with("trace", id).with("after", 0);
     let lines = client.fetch(&first_lines.with("limit", LINES_MAX)).await?;
     let lines = log_lines::render(&detail.summary, lines, &log_lines::guest_events(&detail.spans));
-    print(&format!("{}{lines}", tree::render(&detail)))
+    let folding = if details { Folding::default() } else { Folding::fetch(&client, id).await? };
+    print(&format!("{}{lines}", tree::render(&detail, &folding)))
 }
 
 async fn recent(args: &ListArgs) -> Result<(), Error> {

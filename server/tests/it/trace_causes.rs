@@ -85,6 +85,31 @@ fn trace_of(reply: &str) -> String {
 }
 
 #[test]
+fn repeated_calls_are_folded_unless_details_are_asked_for() {
+    let home = start("[traces]\nsampling = \"all\"\n", "");
+    let folder = tempfile::tempdir().expect("a folder");
+    let [kiosk, _] = UserModules::Web.write(folder.path(), 20);
+    run(&home, &["deploy", &kiosk.display().to_string()]).ok();
+    let response = home.ingress.send(Req::get("/"));
+    let id = response.header("x-trace-id");
+    let calls = |text: &str| {
+        text.lines()
+            .filter(|line| line.contains("  kiosk user:kiosk/pricing.times-ten"))
+            .count()
+    };
+
+    let folded = wait_shown(&home, id, "times-ten × 20");
+    assert_eq!(calls(&folded), 1, "{folded}");
+    assert!(
+        folded.contains("in total") && folded.contains("--details"),
+        "{folded}"
+    );
+
+    let unfolded = run(&home, &["trace", "show", id, "--details"]).ok().stdout;
+    assert_eq!(calls(&unfolded), 20, "{unfolded}");
+}
+
+#[test]
 fn trap_deadline_and_memory_limit_name_their_function_together_and_apart() {
     let home = start("[traces]\nsampling = \"all\"\n", CRASH);
     for (code, timeout_ms, function) in [

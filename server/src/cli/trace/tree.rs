@@ -12,13 +12,14 @@ use cleave_protocol::steps::{CallStep, FaultDelays, steps_with_faults, total};
 use cleave_protocol::{SpanId, SpanKind, SpanStatus, Transport, http_call};
 
 use super::causes::{profiles, stack_traces};
+use super::folding::{Folding, Line};
 use crate::cli::output::{Table, duration, enum_name, log_text};
 
 /// Maximum indentation in levels.
 const INDENT_MAX: u32 = 12;
 
 /// Renders a trace.
-pub(super) fn render(detail: &TraceDetail) -> String {
+pub(super) fn render(detail: &TraceDetail, folding: &Folding) -> String {
     let summary = &detail.summary;
     // External traces have no placement.
     let comma = if summary.placement.is_empty() { "" } else { ", " };
@@ -41,7 +42,10 @@ pub(super) fn render(detail: &TraceDetail) -> String {
     }
 
     text.push('\n');
-    text.push_str(&tree(&detail.spans));
+    text.push_str(&tree(&detail.spans, folding));
+    if folding.has_groups() {
+        text.push_str("Repeated calls are folded; --details lists them.\n");
+    }
     for (count, what) in [
         (detail.truncated, "stored but not shown"),
         (detail.orphans, "with a missing parent"),
@@ -72,21 +76,44 @@ pub(super) fn render(detail: &TraceDetail) -> String {
     text
 }
 
-fn tree(rows: &[SpanRow]) -> String {
+fn tree(rows: &[SpanRow], folding: &Folding) -> String {
     let passed_on = passed_on_failures(rows);
-    Table::new(rows)
-        .left("SPAN", |row| {
-            format!("{}{} {}", indent(row.depth), row.span.handler, row.span.name)
+    let lines = folding.lines(rows);
+    Table::new(&lines)
+        .left("SPAN", |Line { row, repeats }| {
+            let times = repeats
+                .map(|repeats| format!(" × {}", repeats.count))
+                .unwrap_or_default();
+            format!(
+                "{}{} {}{times}",
+                indent(row.depth),
+                row.span.handler,
+                row.span.name
+            )
         })
-        .left("KIND", |row| enum_name(&row.span.kind))
-        .right("STARTS", |row| format!("+{}", duration(row.offset_ns)))
-        .right("DURATION", |row| duration(row.span.duration_ns))
-        .right("SELF", |row| duration(row.self_ns))
-        .left("NODE", |row| &row.span.node)
-        .left("VIA", |row| {
-            row.span.transport.as_ref().map(enum_name).unwrap_or_default()
+        .left("KIND", |line| enum_name(&line.row.span.kind))
+        .right("STARTS", |line| format!("+{}", duration(line.row.offset_ns)))
+        .right("DURATION", |Line { row, repeats }| {
+            duration(repeats.map_or(row.span.duration_ns, |repeats| repeats.total_ns))
         })
-        .left("", |row| annotation(row, passed_on.contains(&row.span.span_id)))
+        .right("SELF", |line| match line.repeats {
+            Some(_) => String::new(),
+            None => duration(line.row.self_ns),
+        })
+        .left("NODE", |line| &line.row.span.node)
+        .left("VIA", |line| {
+            line.row
+                .span
+                .transport
+                .as_ref()
+                .map(enum_name)
+                .unwrap_or_default()
+        })
+        .left("", |Line { row, repeats }| match repeats {
+            Some(repeats) if repeats.failed > 0 => format!("in total · {} failed", repeats.failed),
+            Some(_) => "in total".to_owned(),
+            None => annotation(row, passed_on.contains(&row.span.span_id)),
+        })
         .optional(&["VIA", "KIND", "SELF", "NODE"])
         .render_list()
 }
@@ -258,6 +285,14 @@ mod tests {
             self_ns: duration_ns,
             critical: Vec::new(),
         }
+    }
+
+    fn tree(rows: &[SpanRow]) -> String {
+        super::tree(rows, &Folding::default())
+    }
+
+    fn render(detail: &TraceDetail) -> String {
+        super::render(detail, &Folding::default())
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! `traces/{id}/rows`, `traces/{id}/overview` and `traces/{id}/spans/{span}`: a trace of any size, in windows.
 //!
 //! A row is a call: its client span together with its only server span. Consecutive calls of one function are grouped
-//! below a summary row, which is collapsed at first. Times are in ns after the start of the trace.
+//! below a summary row, which is collapsed at first, except for a few failed calls.
+//! Times are in ns after the start of the trace.
 
 use std::fmt;
 use std::str::FromStr;
@@ -157,7 +158,7 @@ pub struct TraceRow {
     pub depth: u32,
     /// Number of descendant rows, visible or not.
     pub below: u32,
-    /// True if the descendants are hidden.
+    /// True if the descendants are hidden. A summary row still shows its first failed calls.
     pub folded: bool,
     /// Start and end of the call.
     pub outer: (u64, u64),

@@ -3,7 +3,7 @@
 //! - A client span and its only server span share one row, which shows the callee. So do a queued call and the
 //!   span that stores its message.
 //! - At least [`REPEATS_MIN`] consecutive calls of one function form a group. They are one level below the row of the
-//!   group.
+//!   group. A folded group still shows its first calls in which something has failed.
 //! - Rows are in tree order.
 //!
 //! Not here: selection of the visible rows (`rows/visibility.rs`) and their encoding (`rows/window.rs`).
@@ -25,6 +25,8 @@ pub(crate) use self::window::{ResponseStrings, window};
 
 /// Minimum number of calls in a group. Fewer calls are as easy to read as their summary.
 const REPEATS_MIN: u32 = 5;
+/// Most failed calls that a folded group shows. More would defeat the folding, and the group has their number.
+const FAILED_SHOWN_MAX: usize = 3;
 /// Marks the row of a group in the column `server`.
 const GROUP: u32 = NONE - 1;
 
@@ -44,6 +46,8 @@ pub(crate) struct RowTable {
     pub(crate) row_of: Vec<u32>,
     /// Summary of each group, sorted by row.
     groups: Vec<(u32, RepeatedCalls)>,
+    /// The calls that stay visible while their group is folded, ascending.
+    failed_in_groups: Vec<u32>,
 }
 
 /// Summary of a group of consecutive calls.
@@ -93,7 +97,31 @@ impl RowTable {
         table.groups = groups
             .map(|row| (row, table.sum_group(columns, tree, row)))
             .collect();
+        table.failed_in_groups = table.find_failed_in_groups(columns);
         table
+    }
+
+    /// Returns the first calls of each group that have failed, or have a failure below them.
+    fn find_failed_in_groups(&self, columns: &SpanColumns) -> Vec<u32> {
+        if self.groups.is_empty() {
+            return Vec::new();
+        }
+
+        let mut has_failure = vec![false; self.len()];
+        for row in (0..self.len()).rev() {
+            has_failure[row] |= self.has_failed(columns, row as u32);
+            if has_failure[row] && self.parent[row] != NONE {
+                has_failure[self.parent[row] as usize] = true;
+            }
+        }
+
+        let failed_calls = |(group, _): &(u32, RepeatedCalls)| {
+            let failed = self.children(*group).filter(|call| has_failure[*call as usize]);
+            failed.take(FAILED_SHOWN_MAX)
+        };
+        let mut calls: Vec<u32> = self.groups.iter().flat_map(failed_calls).collect();
+        calls.sort_unstable();
+        calls
     }
 
     pub(crate) fn len(&self) -> usize {

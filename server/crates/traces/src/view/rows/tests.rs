@@ -149,17 +149,42 @@ fn client_with_two_servers_has_its_own_row() {
     assert!(rows.rows.iter().all(|row| row.server.is_none()));
 }
 
-/// Returns a root with `calls` calls of one function, each with one child.
 fn layout_with_repeated_calls(calls: u64) -> TraceLayout {
+    layout_with_failures(calls, &[])
+}
+
+/// Returns a root with `calls` calls of one function, each with one child. The spans with these ids have failed.
+fn layout_with_failures(calls: u64, failures: &[u64]) -> TraceLayout {
     let mut spans = vec![call_span(1, 0, SpanKind::Internal, (0, 10_000_000))];
     for call in 0..calls {
         let id = 2 + call * 2;
         let start = 10 + call * 10;
         spans.push(call_span(id, 1, SpanKind::Client, (start, start + 8)));
-        let below = call_span(id + 1, id, SpanKind::Internal, (start + 1, start + 2));
-        spans.push(if call == 3 { failed(below) } else { below });
+        spans.push(call_span(id + 1, id, SpanKind::Internal, (start + 1, start + 2)));
     }
-    compute_layout(&spans)
+
+    let with_status = |span: Span| if failures.contains(&span.span_id.0) { failed(span) } else { span };
+    compute_layout(&Vec::from_iter(spans.into_iter().map(with_status)))
+}
+
+#[test]
+fn folded_group_shows_its_first_failed_calls() {
+    let keys = |rows: &Rows| Vec::from_iter(summarize_rows(rows).into_iter().map(|row| row.0));
+
+    // The first call has failed, and the third has survived a failure.
+    let layout = layout_with_failures(6, &[2, 7]);
+    let reveal = RowsQuery {
+        reveal: Some(SpanId(7)),
+        ..RowsQuery::default()
+    };
+    let rows = get_window(&layout, reveal);
+    assert_eq!(keys(&rows), ["1", "r2", "2", "3", "6", "7"]);
+    assert!(rows.rows[1].folded && rows.revealed.unwrap().toggled.is_empty());
+
+    let layout = layout_with_failures(6, &[4, 6, 8, 10, 12]);
+    let rows = get_window(&layout, RowsQuery::default());
+    assert_eq!(keys(&rows), ["1", "r2", "4", "5", "6", "7", "8", "9"]);
+    assert_eq!(rows.rows[1].repeats.as_ref().unwrap().failed, 5);
 }
 
 #[test]

@@ -76,9 +76,17 @@ impl RowTable {
             || self.descendant_count[row] > 0 && folds.level.is_some_and(|level| self.depth[row] >= level)
     }
 
-    /// Returns true if a row hides its descendants.
+    /// Returns true if a row hides its descendants, except for the failed calls of a group.
     pub(crate) fn is_folded(&self, row: usize, folds: &FoldState, toggled: &[u32]) -> bool {
         self.is_initially_folded(row, folds) != toggled.binary_search(&(row as u32)).is_ok()
+    }
+
+    /// Returns true if the parent of a row is folded, unless the row is a failed call of a group.
+    fn is_folded_away(&self, row: u32, folds: &FoldState, toggled: &[u32]) -> bool {
+        let parent = self.parent[row as usize];
+        parent != NONE
+            && self.is_folded(parent as usize, folds, toggled)
+            && self.failed_in_groups.binary_search(&row).is_err()
     }
 
     /// Returns the rows that are not in their initial fold state, sorted.
@@ -129,18 +137,18 @@ impl RowTable {
                     .get(next)
                     .is_none_or(|found| *found as usize > row + below)
             });
-            if is_short || lacks_match && !visible.is_empty() {
+            let is_folded_away = Some(row as u32) != focus && self.is_folded_away(row as u32, folds, toggled);
+            if is_short || is_folded_away || lacks_match && !visible.is_empty() {
                 row += 1 + below;
                 continue;
             }
             visible.push(row as u32);
-            let is_hiding = below > 0 && self.is_folded(row, folds, toggled);
-            row += 1 + if is_hiding { below } else { 0 };
+            row += 1;
         }
         visible
     }
 
-    /// Returns the folded ancestors of a row.
+    /// Returns the folded ancestors that hide a row.
     pub(crate) fn folded_ancestors(
         &self,
         columns: &SpanColumns,
@@ -149,12 +157,13 @@ impl RowTable {
         toggled: &[u32],
     ) -> Vec<RowKey> {
         let mut hiding = Vec::new();
-        let mut above = self.parent[row as usize];
-        while above != NONE && hiding.len() < TOGGLED_MAX {
-            if self.is_folded(above as usize, folds, toggled) {
+        let mut at = row;
+        while at != NONE && hiding.len() < TOGGLED_MAX {
+            let above = self.parent[at as usize];
+            if self.is_folded_away(at, folds, toggled) {
                 hiding.push(self.key(columns, above));
             }
-            above = self.parent[above as usize];
+            at = above;
         }
         hiding
     }
