@@ -144,7 +144,10 @@ fn cuts(text: &str) -> Result<Vec<Cut>, String> {
     if names.is_empty() {
         return Err("Enter the name of a handler.".to_owned());
     }
-    let parse = |text: &str| text.parse::<Cut>().map_err(|error| format!("{}.", sentence_case(&error.reason)));
+    let parse = |text: &str| {
+        text.parse::<Cut>()
+            .map_err(|error| format!("{}.", sentence_case(&error.reason)))
+    };
     names.into_iter().map(parse).collect()
 }
 

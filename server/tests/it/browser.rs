@@ -33,6 +33,7 @@ mod own_application;
 mod own_modules;
 mod policies;
 mod queues;
+mod ranking;
 mod report;
 mod resilience;
 mod running_request;

@@ -186,7 +186,11 @@ const EFFECTS: &[Subject] = &[
         value: "faults",
         label: "Fault injection: which operations fail when a handler does?",
         fields: &[
-            field("faults", "Faults to inject", Preset("killed, slow, busy, overloaded")),
+            field(
+                "faults",
+                "Faults to inject",
+                Preset("killed, slow, busy, overloaded"),
+            ),
             field("fault-handlers", "Handlers that fail", Optional("all")),
             RATE,
             field("seconds", "Seconds of each fault", Optional("2")),

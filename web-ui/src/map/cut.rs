@@ -54,10 +54,13 @@ pub fn refusal(cut: &ChosenCut, handlers: &[Handler]) -> Option<String> {
         .map(|handler| (handler.name.as_str(), &handler.version))
         .collect();
 
-    let changed = cut.versions.iter().filter_map(|(name, measured)| match now.get(name.as_str()) {
-        None => Some(format!("`{name}` is gone")),
-        Some(version) => (*version != measured).then(|| format!("`{name}` has another version")),
-    });
+    let changed = cut
+        .versions
+        .iter()
+        .filter_map(|(name, measured)| match now.get(name.as_str()) {
+            None => Some(format!("`{name}` is gone")),
+            Some(version) => (*version != measured).then(|| format!("`{name}` has another version")),
+        });
     let added = now.keys().filter(|name| !cut.versions.contains_key(**name));
     let changes = Vec::from_iter(changed.chain(added.map(|name| format!("`{name}` is new"))));
 
@@ -82,7 +85,9 @@ mod tests {
     fn chosen(handlers: &[&str]) -> ChosenCut {
         ChosenCut {
             handlers: handlers.iter().map(|name| name.parse().unwrap()).collect(),
-            versions: ["ad", "cart", "web"].map(|name| (name.to_owned(), "1".to_owned())).into(),
+            versions: ["ad", "cart", "web"]
+                .map(|name| (name.to_owned(), "1".to_owned()))
+                .into(),
         }
     }
 

@@ -228,7 +228,8 @@ impl Deploy {
         let change: LastChange = expect_context();
         let deployed = move || {
             let name = |offer: &Offer| Some(offer.deployed()?.name.clone());
-            self.offers.with(|offers| Vec::from_iter(offers.iter().filter_map(name)))
+            self.offers
+                .with(|offers| Vec::from_iter(offers.iter().filter_map(name)))
         };
         let rank = move |_| {
             self.is_open.set(false);

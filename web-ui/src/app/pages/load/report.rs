@@ -34,7 +34,9 @@ pub fn page(run: u32, baseline: Option<u32>) -> AnyView {
         .query(&LoadReportQuery { baseline })
         .url()
         .to_owned();
-    let markdown = endpoints::LOAD_RUN_MARKDOWN.at(run).query(&LoadReportQuery { baseline });
+    let markdown = endpoints::LOAD_RUN_MARKDOWN
+        .at(run)
+        .query(&LoadReportQuery { baseline });
     let test = progress::poll();
     let is_incomplete =
         Memo::new(move |_| test.with(progress::is_running) && test.and_then(|test| test.run) == Some(run));

@@ -154,7 +154,10 @@ fn row(run: &LoadRun, selected: SelectedRuns) -> AnyView {
         view! { " " <span class="state bad" title=warning.text.clone()>{warning.kind.label()}</span> }
     };
     let warnings = run.warnings.iter().map(warning).collect_view();
-    let verdict = run.verdict.as_ref().map(|text| view! { <p class="small">{prose::with_code(text)}</p> });
+    let verdict = run
+        .verdict
+        .as_ref()
+        .map(|text| view! { <p class="small">{prose::with_code(text)}</p> });
     let stopped = run
         .interrupted
         .then(|| view! { " " <span class="state soft">"stopped early"</span> });

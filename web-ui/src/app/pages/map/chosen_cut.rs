@@ -171,7 +171,9 @@ impl CutChange {
                     || "“Together” goes back to one process.".to_owned(),
                     |before| format!("“Undo” goes back to “{before}”."),
                 );
-                let keys = self.cut.with_value(|cut| cut::placement(cut, &Placement::default()));
+                let keys = self
+                    .cut
+                    .with_value(|cut| cut::placement(cut, &Placement::default()));
                 let keys = Vec::from_iter(keys.to_toml().lines().map(|line| format!("`{line}`")));
                 let text = format!(
                     "This is the placement now. {back} To keep it after a restart, write {} in `[placement]` of `cleave.toml`.",
@@ -201,6 +203,8 @@ impl CutChange {
     }
 
     fn place(self, wanted: Placement) {
-        api::submit(endpoints::PLACE, wanted, self.error, move |_| self.live.fetch_placement());
+        api::submit(endpoints::PLACE, wanted, self.error, move |_| {
+            self.live.fetch_placement()
+        });
     }
 }

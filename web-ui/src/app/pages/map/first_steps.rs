@@ -58,7 +58,9 @@ impl FirstSteps {
                 (true, true) => Step::Measure,
             };
             view.address
-                .with(|address| address.change.is_none() && address.cut_of_run.is_none() && !traffic.is_choosing())
+                .with(|address| {
+                    address.change.is_none() && address.cut_of_run.is_none() && !traffic.is_choosing()
+                })
                 .then_some(step)
         });
         let steps = Self {

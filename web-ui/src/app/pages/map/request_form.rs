@@ -34,7 +34,8 @@ pub fn form(traffic: Traffic, question: &Question, problem: Option<String>) -> A
     let size_for = RwSignal::new(String::new());
     let submit = move |event: leptos::ev::SubmitEvent| {
         event.prevent_default();
-        let rate = optional_rate(&size_for.get_untracked()).map_err(|error| format!("{}: {error}", SIZE_FOR.label));
+        let rate =
+            optional_rate(&size_for.get_untracked()).map_err(|error| format!("{}: {error}", SIZE_FOR.label));
         match (chosen.get_untracked(), rate) {
             (Ok(lines), Ok(rate)) => traffic.measure(lines, unconfirmed(), rate),
             (Err(error), _) | (_, Err(error)) => problem.set(Some(error)),
@@ -53,7 +54,13 @@ pub fn form(traffic: Traffic, question: &Question, problem: Option<String>) -> A
     let file = move || scenario().map(|text| format!("data:application/toml,{}", encode(&text)));
     let load_form: RwSignal<LoadForm> = expect_context();
     let asked = question.clone();
-    let edit = move |_| load_form.set(LoadForm::for_question(&asked, scenario().unwrap_or_default(), size_for.get()));
+    let edit = move |_| {
+        load_form.set(LoadForm::for_question(
+            &asked,
+            scenario().unwrap_or_default(),
+            size_for.get(),
+        ))
+    };
 
     let count = Memo::new(move |_| rows.with(Vec::len));
     let is_loading = move || count.get() == 0;
