@@ -83,6 +83,20 @@ fn request_is_an_experiment_with_the_values_of_the_command_line() {
 }
 
 #[test]
+fn ranking_takes_typed_cuts_and_a_rate_for_the_sizes() {
+    let request: LoadTestRequest =
+        serde_json::from_value(json!({"rank": true, "split": ["cart+ad", "email"]})).unwrap();
+    let expected = json!({"experiment": {
+        "sides": {"rank": true, "split": ["ad+cart", "email"]},
+        "size_for_per_s": 500.0,
+    }});
+
+    let found = task(&request.with_sizes_for(Some(500.0)), None, None).unwrap();
+
+    assert_eq!(found, serde_json::from_value::<Task>(expected).unwrap());
+}
+
+#[test]
 fn each_offered_option_is_read() {
     for name in MORE_OPTIONS {
         let mut request = with_options(&[(name, "/")]);

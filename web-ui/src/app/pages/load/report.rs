@@ -17,7 +17,10 @@ use crate::app::components::{async_state, badges, confirm};
 use crate::app::live::{FetchState, fetch_on_connect, follow, store_result};
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
+use crate::app::pages::map::LastChange;
 use crate::app::{api, shell};
+use crate::first_steps::Question;
+use crate::load_form::LoadForm;
 use crate::map::cut;
 use crate::route::{MapUrl, Route};
 
@@ -110,16 +113,27 @@ async fn fetch_summary(run: u32, baseline: Option<u32>) -> Result<LoadSummary, P
     api::fetch(&endpoints::LOAD_RUN_SUMMARY.at(run)).await
 }
 
-/// Links the cut of a ranking to the map, where it can be applied.
+/// Links the cut of a ranking to the map, where it can be applied, and to the form that names a rate for its sizes.
 fn cut_link(run: u32, chosen: &ChosenCut) -> AnyView {
     let map = Route::Map(MapUrl {
         cut_of_run: Some(run),
         ..MapUrl::default()
     });
+    let form: RwSignal<LoadForm> = expect_context();
+    let change: LastChange = expect_context();
+    let prepare = move |_| {
+        let question = Question::of_ranking(Vec::new());
+        form.set(LoadForm::for_question(
+            &question,
+            change.scenario(),
+            String::new(),
+        ));
+    };
     view! {
         <p class="buttons load-cut">
             <span class="small">{format!("Chosen cut: {}", cut::describe(chosen))}</span>
             <a class="btn small go" data-action="show-cut" href=map.path()>"Show it on the map"</a>
+            <a class="btn small" data-action="name-rate" href="/load" on:click=prepare>"Size it for a rate"</a>
         </p>
     }
     .into_any()
