@@ -1,5 +1,6 @@
 //! Experiments on a real node: their lease, what ends them, and their figures against a known truth.
 
+mod busy;
 mod figures;
 mod real_client;
 mod routes;

@@ -2,6 +2,7 @@
 
 mod cgroups;
 mod connections;
+mod cores;
 mod socket_users;
 mod timer;
 
@@ -71,6 +72,14 @@ impl System for Linux {
         #[expect(unsafe_code, reason = "glibc has no safe interface for this")]
         // SAFETY: It has no requirements, and every thread may call it at any time.
         let _ = unsafe { libc::malloc_trim(0) };
+    }
+
+    fn usable_cores(&self) -> Option<Vec<usize>> {
+        cores::usable()
+    }
+
+    fn confine(&self, pid: u32, cores: Option<&[usize]>) -> io::Result<()> {
+        cores::confine(pid, cores)
     }
 
     fn measures_processes(&self) -> bool {

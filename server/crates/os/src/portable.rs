@@ -69,6 +69,14 @@ impl System for Portable {
 
     fn release_memory(&self) {}
 
+    fn usable_cores(&self) -> Option<Vec<usize>> {
+        None
+    }
+
+    fn confine(&self, _: u32, _: Option<&[usize]>) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     fn measures_processes(&self) -> bool {
         false
     }

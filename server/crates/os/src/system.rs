@@ -36,6 +36,13 @@ pub trait System: Sync {
     /// Returns freed memory to the system, if the allocator would keep it.
     fn release_memory(&self);
 
+    /// Returns the numbers of as many cores as this process can keep busy, by its affinity and its CPU quota. Hardware
+    /// threads of one core follow each other. `None` if processes cannot be confined.
+    fn usable_cores(&self) -> Option<Vec<usize>>;
+
+    /// Lets all threads of another process run only on some cores of this one, or else on all of them.
+    fn confine(&self, pid: u32, cores: Option<&[usize]>) -> io::Result<()>;
+
     // Figures of processes and threads
 
     /// Returns true if the CPU time and the resident size of every running process are known.

@@ -4,6 +4,7 @@
 //! and serves it through another endpoint. It has the handlers and machines of its start, because a change of the operator
 //! ends the experiment.
 
+mod cores;
 mod figures;
 mod settings;
 
@@ -28,6 +29,7 @@ use cleave_runtime::host::settings::service::SettingsDispatch;
 use cleave_traces::SideTraces;
 use parking_lot::Mutex;
 
+use self::cores::Cores;
 use self::settings::{KilledProcess, SideRules};
 use super::Home;
 use crate::backup::data_folders::{FOLDER_COPIES, FolderCopies};
@@ -56,6 +58,9 @@ pub(super) struct Side {
     traces: SideTraces,
     route_limits: Arc<RouteLimits>,
     killed: Mutex<Option<KilledProcess>>,
+    /// Number of the cores that an overlay can divide.
+    core_count: Option<u32>,
+    cores: Mutex<Option<Cores>>,
     folders: Mutex<Option<FolderCopies>>,
     tasks: Tasks,
 }
@@ -70,6 +75,7 @@ impl Side {
     ) -> Result<Arc<Self>, ApiError> {
         settings::check_first(overlay)?;
         let rules = SideRules::resolve(home, overlay)?;
+        let cores = Cores::resolve(overlay.cores.as_ref())?;
         let requested = requested_placement(overlay);
         let wanted = requested
             .clone()
@@ -124,6 +130,8 @@ impl Side {
             traces,
             route_limits: Arc::new(home.policies.route_limits.duplicate()),
             killed: Mutex::default(),
+            core_count: cleave_os::system().usable_cores().map(|cores| cores.len() as u32),
+            cores: Mutex::new(cores),
             folders: Mutex::new(folders),
             tasks,
         });
@@ -225,7 +233,12 @@ impl Side {
                     .merge(node, metrics.incarnation, metrics.edges.clone());
                 router.merge_decisions(node, metrics.incarnation, metrics.policies.0.edges.clone());
             }
-            Control::Ready { generation, .. } => router.edges().set_node_generation(node, generation),
+            Control::Ready { generation, .. } => {
+                router.edges().set_node_generation(node, generation);
+                self.restore_cores(node);
+            }
+            // A process that has started again gets calls from now on.
+            Control::Prepared { .. } => self.restore_cores(node),
             _ => {}
         }
         self.nodes.handle_control(node, message);

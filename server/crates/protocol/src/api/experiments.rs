@@ -127,6 +127,20 @@ pub struct Overlay {
     /// A handler whose process is killed, and starts again only when the overlay no longer names it. Of replicas, it is the first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub killed: Option<HandlerName>,
+    /// Confines the processes on the home node's machine to cores, also after a restart.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cores: Option<CoreDivision>,
+}
+
+/// How the processes of a side share the `cores` of its figures. If it is empty, each may use all of them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct CoreDivision {
+    /// Handlers whose processes get cores of their own.
+    pub handlers: Vec<HandlerName>,
+    /// Number of those cores. All other processes share the rest.
+    pub count: u32,
 }
 
 /// One way to run the handlers in a comparison.

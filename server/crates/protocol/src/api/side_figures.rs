@@ -36,6 +36,10 @@ pub struct SideFigures {
     pub edges: Vec<Edge>,
     /// Its messages that have left their queues, and wait for its handlers or are being processed.
     pub backlog: Backlog,
+    /// Number of cores that the affinity and the CPU quota of the home node allow. Absent if its system cannot confine
+    /// processes to cores.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cores: Option<u32>,
 }
 
 /// Messages that are due and not processed yet.

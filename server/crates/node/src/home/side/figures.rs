@@ -33,6 +33,7 @@ impl Side {
                 .collect(),
             edges,
             backlog: self.queues.side_backlog(),
+            cores: self.core_count,
         })
     }
 }

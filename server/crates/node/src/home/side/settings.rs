@@ -1,4 +1,4 @@
-//! The settings of a side that can change while its processes run: deliveries, policies, faults and a killed process.
+//! The settings of a side that can change while its processes run: deliveries, policies, faults, cores and a killed process.
 
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use cleave_protocol::{HandlerName, NodeName};
 use tokio_util::sync::DropGuard;
 
 use super::Side;
+use super::cores::Cores;
 use crate::home::Home;
 use crate::policies::APPLY_TIMEOUT;
 use crate::queued_edges::{QueuedEdges, edge_timeouts, resolve_queued_edges};
@@ -75,7 +76,9 @@ impl Side {
     pub(in crate::home) async fn change(&self, overlay: &Overlay) -> Result<(), ApiError> {
         let rules = SideRules::resolve(&self.home, overlay)?;
         self.check_replica(overlay)?;
+        let cores = Cores::resolve(overlay.cores.as_ref())?;
         let killed = self.kill(overlay.killed.as_ref())?;
+        self.set_cores(cores)?;
 
         let has_other_rules = *self.placement.inventory() != rules.inventory;
         self.set_rules(rules);
@@ -167,7 +170,7 @@ impl Side {
         Ok(Some(handler))
     }
 
-    fn nodes_of(&self, handler: &HandlerName) -> Vec<NodeName> {
+    pub(super) fn nodes_of(&self, handler: &HandlerName) -> Vec<NodeName> {
         let place = self.placement.status().handlers.remove(handler);
         place.map_or_else(Vec::new, |place| place.nodes)
     }

@@ -1,0 +1,69 @@
+//! A busy handler, and the cores of the processes of a side.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::experiments::Side;
+use serde_json::json;
+
+use super::TestLease;
+use crate::support::Home;
+
+/// Returns the different lists of cores that the threads of a process may use.
+fn core_lists(pid: u32) -> BTreeSet<String> {
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).expect("the process runs");
+    let statuses = threads
+        .flatten()
+        .flat_map(|thread| fs::read_to_string(thread.path().join("status")));
+    let list = |status: String| {
+        let mut lines = status.lines();
+        Some(
+            lines
+                .find_map(|line| line.strip_prefix("Cpus_allowed_list:"))?
+                .trim()
+                .to_owned(),
+        )
+    };
+    statuses.filter_map(list).collect()
+}
+
+/// Returns the lists of the process of `cart`, and those of the other process.
+fn division(side: &Side) -> [BTreeSet<String>; 2] {
+    [true, false].map(|is_of_cart| {
+        let mut nodes = side.nodes.iter();
+        let node = nodes.find(|node| node.name.as_str().ends_with("cart") == is_of_cart);
+        core_lists(node.expect("the side has two").pid)
+    })
+}
+
+#[test]
+fn side_divides_the_cores_of_the_node_among_all_its_threads_also_after_a_restart() {
+    let home = Home::shop().start();
+    let lease = TestLease::begin(&home);
+    let placement = json!({"mode": "groups", "groups": [["cart"]]});
+    let free = json!({"placement": placement});
+    let divided = json!({"placement": placement, "cores": {"handlers": ["cart"], "count": 1}});
+    lease.set_overlay(&free);
+    if cleave_os::system()
+        .usable_cores()
+        .is_none_or(|cores| cores.len() < 2)
+    {
+        return assert!(lease.try_overlay(&divided).status.is_client_error());
+    }
+
+    let home_pid = home.api.fetch(&endpoints::NODES).items[0].pid;
+    let all = core_lists(home_pid);
+    let [own, rest] = division(&lease.set_overlay(&divided));
+    assert_eq!((own.len(), rest.len()), (1, 1), "{own:?} {rest:?}");
+    assert!(own.iter().all(|list| list.parse::<u32>().is_ok()), "{own:?}");
+    assert!(rest != own && rest != all, "{rest:?}");
+    assert_eq!(core_lists(home_pid), all);
+
+    let mut killed = divided.clone();
+    killed["killed"] = json!("cart");
+    lease.try_overlay(&killed).expect::<Side>();
+    assert_eq!(division(&lease.set_overlay(&divided)), [own, rest]);
+
+    assert_eq!(division(&lease.set_overlay(&free)), [all.clone(), all]);
+}
