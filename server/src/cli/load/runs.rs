@@ -150,7 +150,14 @@ fn ls(args: &ListArgs) -> Result<(), Error> {
 }
 
 fn table(runs: &[LoadRun], now_unix_ms: u64) -> String {
-    let each = |run: &LoadRun, cell: fn(&LoadRunPlacement) -> String| list(run.placements.iter().map(cell));
+    // A ranking has too many sides for a line.
+    let each = |run: &LoadRun, cell: fn(&LoadRunPlacement) -> String| {
+        or_dash(
+            run.verdict
+                .is_none()
+                .then(|| list(run.placements.iter().map(cell))),
+        )
+    };
     Table::new(runs)
         .if_empty("no stored runs; `cleave load` stores each run in which a request succeeds\n")
         .right("RUN", |run| run.id)
@@ -176,7 +183,7 @@ fn table(runs: &[LoadRun], now_unix_ms: u64) -> String {
         .render_list()
 }
 
-/// Describes the exit code of a run and its warnings.
+/// Describes the exit code of a run and its warnings, after the verdict of a ranking.
 fn result(run: &LoadRun) -> String {
     let has_changed = run
         .warnings
@@ -199,7 +206,7 @@ fn result(run: &LoadRun) -> String {
             parts.push(warning.kind.label());
         }
     }
-    if parts.is_empty() {
+    if parts.is_empty() && run.verdict.is_none() {
         parts.push("ok");
     }
     parts.extend(run.interrupted.then_some("ended early"));
@@ -208,7 +215,12 @@ fn result(run: &LoadRun) -> String {
             .filter(|build| *build != Build::Release)
             .map(Build::label),
     );
-    parts.join(", ")
+
+    match (&run.verdict, parts.join(", ")) {
+        (None, remarks) => remarks,
+        (Some(verdict), remarks) if remarks.is_empty() => verdict.clone(),
+        (Some(verdict), remarks) => format!("{verdict} ({remarks})"),
+    }
 }
 
 fn show(args: &ShowArgs) -> Result<(), Error> {
@@ -298,4 +310,27 @@ fn rm(args: &RemoveArgs) -> Result<(), Error> {
         names => eprint_line(&format!("deleted {} runs: {}", names.len(), names.join(", "))),
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranking_is_listed_with_its_verdict_in_place_of_its_sides() {
+        let ranking = LoadRun {
+            verdict: Some("Split off reports.".to_owned()),
+            build: Some(Build::Debug),
+            placements: vec![LoadRunPlacement {
+                name: "pricing-apart".to_owned(),
+                ..LoadRunPlacement::default()
+            }],
+            ..LoadRun::default()
+        };
+
+        let listed = table(&[ranking], 0);
+
+        assert!(listed.contains("Split off reports. (debug build)"), "{listed}");
+        assert!(!listed.contains("pricing-apart"), "{listed}");
+    }
 }
