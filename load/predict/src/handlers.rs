@@ -52,6 +52,8 @@ pub struct Predict {
     pub current: Places,
     /// The placement to predict.
     pub target: Places,
+    /// Edges such as `store->pricing`, whose repeated calls become one.
+    pub batch: Vec<String>,
     /// Source of the requests.
     pub traffic: Traffic,
     /// Returns the wall time in ms since the Unix epoch.
@@ -99,7 +101,9 @@ pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<
     };
     check_complete(&stored, stop, remedy)?;
     sink(&Event::Phase("replaying the requests".to_owned()));
-    let costs = source.costs(&stored.requests).await?;
+    let costs = source.costs(&stored).await?;
+    stored.move_earlier(&predict.current, &costs, predict.options.seed);
+    predict.batch.iter().try_for_each(|edge| stored.batch(edge))?;
     let input = Input {
         requests: &stored.requests,
         operations: &estimate::operations(&stored.requests),
@@ -111,6 +115,11 @@ pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<
     };
     let estimate = input.estimate();
     let mut notes = notes(&stored, &estimate, &costs, &predict.target);
+    if !predict.batch.is_empty() {
+        notes.push(
+            "a batch saves calls and statements, but a called handler still does all its work".to_owned(),
+        );
+    }
     if status.spans.sampled_out_traces > 0 {
         notes.push(
             "`[traces] keep` deletes fast requests, so the predicted latencies are too high".to_owned(),
@@ -155,7 +164,7 @@ fn check_complete(stored: &Stored, stop: &Stop, remedy: &str) -> anyhow::Result<
     let found = stored.requests.len();
     ensure!(
         found >= REQUESTS_MIN,
-        "{} stored since the node's last start or change of placement, and {REQUESTS_MIN} are needed{}; {remedy}",
+        "{} stored since the node's last start, and {REQUESTS_MIN} are needed{}; {remedy}",
         format::plural(found as u64, "usable request is", "usable requests are"),
         unusable.unwrap_or_default()
     );
@@ -182,15 +191,20 @@ fn assumptions(estimate: &Estimate<'_>, costs: &Costs) -> Vec<Assumption> {
         .collect()
 }
 
-/// Counts the requests that an experiment has made unusable.
+/// Counts the requests that an experiment has made unusable, and those that another placement has served.
 fn left_out(stored: &Stored) -> Vec<String> {
     let note = |reason: Unusable| {
         let requests = format::plural(*stored.unusable.get(&reason)? as u64, "request", "requests");
         Some(format!("left out: {requests} ({reason})"))
     };
+    let estimated = (stored.estimated > 0).then(|| {
+        let requests = format::plural(stored.estimated as u64, "request", "requests");
+        format!("{requests} ran in an earlier placement, so the current times are estimated too")
+    });
     [Unusable::Fault, Unusable::SpoiledRun]
         .into_iter()
         .filter_map(note)
+        .chain(estimated)
         .collect()
 }
 

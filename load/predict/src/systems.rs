@@ -231,7 +231,7 @@ impl SpanSet {
         prediction
             .findings
             .extend(hidden.and_then(|(change, gain)| explanations::hidden(workload, &change, gain, mean_ns)));
-        prediction.findings.extend(ties(&prediction, true));
+        prediction.findings.extend(ties(&prediction));
         prediction.findings.extend(explanations::obstacles(profile, side));
 
         notes::add(
@@ -247,7 +247,7 @@ impl SpanSet {
 }
 
 /// Returns an edge of a request as reports write it.
-fn edge_name(text: &str) -> String {
+pub(crate) fn edge_name(text: &str) -> String {
     edge_ends(text).map_or_else(|| text.to_owned(), |ends| ends.join(" → "))
 }
 

@@ -108,7 +108,7 @@ impl TracedLoops {
 
 impl Repeated {
     /// Returns `None` unless a span is a statement, or a call of a handler that waits for the answer.
-    fn of_span(span: &Span) -> Option<Self> {
+    pub fn of_span(span: &Span) -> Option<Self> {
         let peer = span.peer.as_ref()?;
         if let Some(database) = peer.as_database() {
             let text = |key| span.text_attribute(key).map_or("", AsRef::as_ref);

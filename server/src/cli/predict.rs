@@ -16,12 +16,12 @@ use cleave_load::experiments::run::Options;
 use cleave_load::node::side::requested_placement;
 use cleave_load_generator::progress::Event;
 use cleave_load_generator::progress::Sink;
-use cleave_load_generator::stop;
+use cleave_load_generator::stop::{self, Stop};
 use cleave_load_model::scenario::Scenario;
 use cleave_load_predict::handlers::{Load, Places, Predict, Traffic};
-use cleave_protocol::HandlerName;
 use cleave_protocol::api::load_requests::RequestLine;
 use cleave_protocol::api::placement::Placement;
+use cleave_protocol::{Cut, HandlerName, edge_ends};
 use cleave_report::document::Document;
 
 use self::boundaries::from_files;
@@ -59,8 +59,8 @@ const FOR_HANDLERS: [&str; 8] = [
     mut_args(short_help_has("split merge traces placement processes details html run json")),
     after_help = "\
 The prediction replays traced requests, and adjusts the cost of each call that would become remote or local. Without
---split, --merge and --placement, it ranks the possible splits and merges. Without --run, nothing is changed and nothing
-is sent.
+--split, --merge, --batch and --placement, it ranks the possible splits and merges. Without --run, nothing is changed
+and nothing is sent.
 
 By default, the traces come from the node's handlers. If a name is not a handler, Cleave looks for an external service
 or module of that name in the node's stored traces. --traces reads such traces from files, and needs no node.
@@ -71,20 +71,21 @@ EXAMPLES:
   cleave predict                                   what the split of each handler would cost
   cleave predict --split checkout                  checkout in a process of its own, the rest as it is
   cleave predict --split checkout,cart --run       two more processes; also measure them
+  cleave predict --split checkout+cart             one more process, for both
+  cleave predict --batch 'frontend->catalog'       an N+1 as one call
   cleave predict --placement apart+uds             one process per handler, connected by Unix sockets
   cleave predict --placement groups.toml --json    a file with a [placement] section
   cleave predict --processes 3 --output best.toml  three processes with the fewest calls, for `cleave place`
   cleave predict --traces traces/                  which merge saves most, and which module is worth splitting off
   cleave predict --traces traces/ --merge search,geo
   cleave predict --traces traces/ --split billing,tax --merge billing,tax
-  cleave predict --traces traces/ --batch 'store->pricing'
   cleave predict --traces http://localhost:16686   from Jaeger or Tempo
   cleave predict --traces traces/ --filter 'operation=GET /cart*'
 
 EXIT CODES: 0 ok, even if the traces are not enough for an estimate · 1 failed · 2 usage"
 )]
 pub struct PredictArgs {
-    /// Handlers or modules that get a process of their own
+    /// Handlers or modules that get a process of their own; handlers joined by `+` share one
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     split: Vec<String>,
 
@@ -93,7 +94,7 @@ pub struct PredictArgs {
     merge: Vec<String>,
 
     /// N+1 calls to batch into one call, such as 'store->pricing'; can be repeated
-    #[arg(long, value_name = "EDGE", conflicts_with_all = FOR_HANDLERS)]
+    #[arg(long, value_name = "EDGE", conflicts_with_all = ["processes", "output", "run"])]
     batch: Vec<String>,
 
     /// Trace files and folders of any system, or the URL of Jaeger or Tempo.
@@ -195,23 +196,21 @@ pub(super) async fn run(args: &PredictArgs) -> Result<(), Error> {
     if !args.traces.is_empty() {
         return boundaries::report(args, &from_files(args).await?);
     }
-    let has_names = [&args.batch, &args.shared, &args.proxy, &args.filter]
+    let has_names = [&args.shared, &args.proxy, &args.filter]
         .iter()
         .any(|names| !names.is_empty());
     if args.stored || has_names || args.by.is_some() || args.call_cost.is_some() || args.until.is_some() {
         return boundaries::report(args, &boundaries::from_stored(args).await?);
     }
-    let is_ranking = args.split.is_empty() && args.merge.is_empty() && args.placement.is_none();
+    let changes = [&args.split, &args.merge, &args.batch];
+    let is_ranking = changes.iter().all(|names| names.is_empty()) && args.placement.is_none();
     if is_ranking && args.run {
         return Err(usage!(
             "`--run` needs a change: add `--split`, `--merge` or `--placement`"
         ));
     }
     let deployment = Deployment::read(&args.remote.client()).await?;
-    let merged = args.merge.iter().flat_map(|group| group.split(','));
-    let has_other_names = merged
-        .chain(args.split.iter().map(String::as_str))
-        .any(|name| !deployment.has(name));
+    let has_other_names = named(args).any(|name| !deployment.has(name));
     let error = if is_ranking {
         match boundaries::of_handlers(args, &deployment).await {
             Ok(ranking) => return boundaries::report(args, &ranking),
@@ -232,6 +231,18 @@ pub(super) async fn run(args: &PredictArgs) -> Result<(), Error> {
         Err(Error::Usage(other)) => Err(usage!("{other}\n  and among the handlers: {error}")),
         Err(_) => Err(error),
     }
+}
+
+/// Returns the handlers, services or modules that the change names. A database can be the callee of any of them.
+fn named(args: &PredictArgs) -> impl Iterator<Item = &str> {
+    let merged = args.merge.iter().flat_map(|group| group.split(','));
+    let split = args.split.iter().flat_map(|cut| cut.split('+'));
+    merged.chain(split).chain(batch_callers(args))
+}
+
+fn batch_callers(args: &PredictArgs) -> impl Iterator<Item = &str> {
+    let edges = args.batch.iter().filter_map(|edge| edge_ends(edge));
+    edges.map(|[caller, _]| caller)
 }
 
 /// Runs the prediction that the API of a node has asked for.
@@ -265,8 +276,11 @@ async fn predict_placement(args: &PredictArgs, mut predict: Predict) -> Result<(
         };
     }
 
-    let report =
-        interruptible(async |stop| cleave_load_predict::handlers::run(&predict, stop, &sink).await).await?;
+    let predicting = async |stop: &Stop| {
+        let report = cleave_load_predict::handlers::run(&predict, stop, &sink).await;
+        report.map_err(usage_or_failure)
+    };
+    let report = interruptible(predicting).await?;
     show(args, &report.to_document(), || print_json_text(&report.to_json()))
 }
 
@@ -317,7 +331,12 @@ pub(super) async fn predict_stored(
 /// Returns the prediction to make. Fails if it changes nothing.
 fn other_placement(args: &PredictArgs, deployment: &Deployment) -> Result<Predict, Error> {
     let predict = prediction(args, deployment)?;
-    if predict.current == predict.target {
+    if let Some(caller) = batch_callers(args).find(|caller| !deployment.has(caller)) {
+        return Err(usage!(
+            "no handler is called `{caller}`; `cleave edge ls` lists the calls"
+        ));
+    }
+    if predict.current == predict.target && predict.batch.is_empty() {
         return Err(usage!("this is the current placement; name another one"));
     }
     Ok(predict)
@@ -337,6 +356,7 @@ fn prediction(args: &PredictArgs, deployment: &Deployment) -> Result<Predict, Er
         },
         current,
         target,
+        batch: args.batch.clone(),
         traffic: if args.run {
             Traffic::Sent(Load {
                 rate_per_s: args.rate,
@@ -358,29 +378,40 @@ fn places(args: &PredictArgs, deployment: &Deployment) -> Result<(Places, Places
         ));
     }
     let current = deployment.placement.clone();
-    let mut requested = match &args.placement {
+    let requested = match &args.placement {
         None => current.clone(),
         Some(text) => {
             let wanted = cleave_config::placement_argument(text).map_err(Error::usage)?;
             requested_placement(&wanted, &current)
         }
     };
-    for group in &args.merge {
-        requested = deployment.join(requested, &handler_names(group.split(','))?)?;
+    let cuts: Vec<Cut> = args
+        .split
+        .iter()
+        .map(|cut| cut.parse())
+        .collect::<Result<_, _>>()?;
+    let groups = args.merge.iter().map(|group| handler_names(group.split(',')));
+    let groups: Vec<Vec<HandlerName>> = groups.collect::<Result<_, _>>()?;
+    let alone = cuts.iter().find(|cut| match cut.handlers() {
+        [only] => is_alone(&requested, only) && !groups.iter().any(|group| group.contains(only)),
+        _ => false,
+    });
+
+    // The merges come last, because they can join handlers that are split off.
+    let mut target = deployment.split(requested, &cuts)?;
+    if let Some(alone) = alone {
+        return Err(usage!("`{alone}` already has a process of its own"));
     }
-    let split = handler_names(args.split.iter().map(String::as_str))?;
-    let alone = split.iter().find(|handler| is_alone(&requested, handler));
+    for group in &groups {
+        target = deployment.join(target, group)?;
+    }
+
     let places = |placement: Placement| {
         deployment
             .nodes(&placement)
             .map(|nodes| Places { placement, nodes })
     };
-    let current = places(current).map_err(Error::failed)?;
-    let target = deployment.split(requested, &Vec::from_iter(split.iter().cloned().map(Into::into)))?;
-    if let Some(alone) = alone {
-        return Err(usage!("`{alone}` already has a process of its own"));
-    }
-    Ok((current, places(target)?))
+    Ok((places(current).map_err(Error::failed)?, places(target)?))
 }
 
 fn handler_names<'n>(names: impl Iterator<Item = &'n str>) -> Result<Vec<HandlerName>, Error> {

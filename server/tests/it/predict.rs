@@ -64,8 +64,51 @@ fn predicts_a_split_and_measures_its_error() {
     assert_eq!(report["transports"][0]["basis"], json!("calls"), "{report}");
     assert!(report["total"]["measured"].is_null(), "{report}");
 
+    joins_split_handlers(&home);
+    batches_calls_of_handlers(&home);
     proposes_a_placement(&home);
     answers_for_stored_traces_as_for_files(&home);
+    keeps_the_requests_of_earlier_placements(&home);
+}
+
+fn joins_split_handlers(home: &Home) {
+    for change in [
+        &["--split", "cart,catalog", "--merge", "cart,catalog"][..],
+        &["--split", "cart+catalog"],
+    ] {
+        let report = predict(home, &[&["--json"][..], change].concat()).ok().json();
+        assert_eq!(report["to"], "groups [cart, catalog]", "{change:?}");
+    }
+}
+
+/// The page of a product reads each recommended one.
+fn batches_calls_of_handlers(home: &Home) {
+    let report = predict(home, &["--batch", "frontend->catalog", "--json"])
+        .ok()
+        .json();
+    assert_eq!(report["batch"], json!(["frontend → catalog"]));
+    assert_eq!(report["total"]["affected"], true, "{report}");
+
+    let ran = predict(home, &["--batch", "frontend->catalgo"]).failed(2);
+    assert!(ran.stderr.contains("frontend->catalog"), "{}", ran.stderr);
+}
+
+fn keeps_the_requests_of_earlier_placements(home: &Home) {
+    let is_estimated = |change: &str| {
+        let report = predict(home, &["--split", change, "--json"]).ok().json();
+        report["notes"]
+            .to_string()
+            .contains("ran in an earlier placement")
+    };
+
+    home.place(&json!({"mode": "groups", "groups": [["catalog"]]}));
+    wait_for("the placement in the event log", || {
+        is_estimated("cart")
+            .then_some(())
+            .ok_or("no request is estimated".to_owned())
+    });
+    home.place(&json!({"mode": "together"}));
+    assert!(!is_estimated("catalog"));
 }
 
 fn proposes_a_placement(home: &Home) {

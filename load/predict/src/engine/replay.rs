@@ -95,6 +95,14 @@ impl Replay {
         (self.times[step.index()].duration.round() as u64).min(DURATION_NS_MAX)
     }
 
+    /// Gives the steps their replayed times, as if these had been recorded.
+    pub(crate) fn record(&self, steps: &mut [Step]) {
+        for (at, step) in steps.iter_mut().enumerate() {
+            step.start = self.times[at].start.round() as u64;
+            step.duration = self.duration(StepId::new(at));
+        }
+    }
+
     fn end(&self, at: usize) -> f64 {
         self.times[at].start + self.times[at].duration
     }

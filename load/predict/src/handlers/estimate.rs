@@ -2,7 +2,9 @@
 //!
 //! Each call that travels in another way gets the cost of a stored call over its new transport, to a process that had
 //! been idle for about as long. The higher or lower CPU load slows down or speeds up the work, in busy moments more
-//! than in others.
+//! than in others. A call that is batched with an earlier one keeps only the work of its callee.
+
+mod earlier;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -10,6 +12,7 @@ use cleave_common::splitmix64::to_unit_f64;
 use cleave_load_model::schedule::splitmix64;
 use cleave_protocol::{EdgeName, HandlerName, TraceId, Transport};
 
+pub use self::earlier::move_to_current;
 use super::costs::{Basis, Costs, TransportCosts};
 use super::idle::{IdleClass, classify};
 use super::places::{Places, Route};
@@ -80,6 +83,8 @@ struct Change<'i> {
     idle: IdleClass,
     /// Costs over the new transport. `None` if the transport stays the same.
     costs: Option<&'i TransportCosts>,
+    /// True if it becomes a part of an earlier call.
+    is_batched: bool,
 }
 
 /// Returns the operation of each name of these requests.
@@ -122,7 +127,7 @@ impl<'i> Input<'i> {
                 request
                     .calls()
                     .zip(classes)
-                    .map(|(call, idle)| self.change(call, idle)),
+                    .map(|(call, idle)| self.change(request, call, idle)),
             );
             uncertain += usize::from(changes.iter().any(Change::is_uncertain));
             let replays = self.replays(request, index, &changes, usage);
@@ -133,17 +138,20 @@ impl<'i> Input<'i> {
                 service: "",
             };
             let durations = outcome.operations.entry(operation).or_default();
-            let changed = changes
-                .iter()
-                .any(Change::has_other_route)
-                .then_some(request.trace);
+            let mut is_changed = changes.iter().any(Change::has_effect);
+            for (_, statement) in request.batched_statements() {
+                let saved = Bounds::exact(-(statement.duration as f64));
+                durations.tally.add(statement.links.wait, 1, saved);
+                is_changed = true;
+            }
+            let changed = is_changed.then_some(request.trace);
             add_replays(durations, request.duration_ns(), changed, &replays, |replayed| {
                 replayed.request_ns
             });
             for (at, change) in changes
                 .iter()
                 .enumerate()
-                .filter(|(_, change)| change.has_other_route())
+                .filter(|(_, change)| change.has_effect())
             {
                 let extra = change.extra_ns(1.0, splitmix64(self.seed, index as u64), at);
                 durations
@@ -152,8 +160,11 @@ impl<'i> Input<'i> {
             }
 
             for message in &request.messages {
-                let changes =
-                    Vec::from_iter(message.calls().map(|call| self.change(call, IdleClass::IN_USE)));
+                let changes = Vec::from_iter(
+                    message
+                        .calls()
+                        .map(|call| self.change(message, call, IdleClass::IN_USE)),
+                );
                 add_calls(
                     &mut edges,
                     message,
@@ -213,16 +224,11 @@ impl<'i> Input<'i> {
         replays.collect()
     }
 
-    fn change(&self, call: &'i Call, idle: IdleClass) -> Change<'i> {
-        let from = self.current.route(call);
-        let to = self.target.route(call);
-        let is_other = from.transport != to.transport;
+    fn change(&self, request: &Request, call: &'i Call, idle: IdleClass) -> Change<'i> {
+        let routes = [self.current.route(call), self.target.route(call)];
         Change {
-            call,
-            from,
-            to,
-            idle,
-            costs: is_other.then(|| self.costs.over(to.transport)).flatten(),
+            is_batched: request.is_batched(call),
+            ..Change::new(call, routes, idle, self.costs)
         }
     }
 
@@ -240,17 +246,48 @@ impl<'i> Input<'i> {
                 0.0
             }
         };
-        for call in self.calls() {
-            sum += cpu(&self.target.route(call)) - cpu(&self.current.route(call));
+        for request in self.requests {
+            let messages = request.messages.iter();
+            for part in messages.chain([request]) {
+                for call in part.calls() {
+                    let after = if part.is_batched(call) { 0.0 } else { cpu(&self.target.route(call)) };
+                    sum += after - cpu(&self.current.route(call));
+                }
+            }
         }
         sum / self.requests.len().max(1) as f64
     }
 }
 
-impl Change<'_> {
+impl<'i> Change<'i> {
+    fn new(call: &'i Call, [from, to]: [Route; 2], idle: IdleClass, costs: &'i Costs) -> Self {
+        let is_other = from.transport != to.transport;
+        Self {
+            call,
+            from,
+            to,
+            idle,
+            costs: is_other.then(|| costs.over(to.transport)).flatten(),
+            is_batched: false,
+        }
+    }
+
     /// Returns the additional time of the call, in ns. `draw` has the random number of the request and the index of the
     /// call.
     fn extra_ns(&self, slowdown: f64, draw: u64, index: usize) -> Expectation<f64> {
+        if self.is_batched {
+            // A batch may have to copy the same values, so only the round trip is sure to be saved.
+            let saved = |ns: u64| -(ns as f64) * slowdown;
+            let bounds = Bounds {
+                lower: saved(self.call.overhead_ns),
+                upper: saved(self.call.round_trip_ns),
+            };
+            return Expectation {
+                likely: bounds.upper,
+                bounds,
+            };
+        }
+
         let emulated = self.to.emulated_ns() - self.from.emulated_ns();
         let Some(costs) = self.costs else {
             return Expectation {
@@ -285,8 +322,8 @@ impl Change<'_> {
         }
     }
 
-    fn has_other_route(&self) -> bool {
-        self.from != self.to
+    fn has_effect(&self) -> bool {
+        self.is_batched || self.from != self.to
     }
 
     /// Returns true if no stored call went to a process that had been idle for as long.
@@ -309,7 +346,7 @@ fn add_calls<'i>(
             from,
             to,
         });
-        let changed = change.has_other_route().then_some(request.trace);
+        let changed = change.has_effect().then_some(request.trace);
         add_replays(
             &mut edge.durations,
             call.duration_ns,

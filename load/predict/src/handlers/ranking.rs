@@ -63,7 +63,8 @@ pub async fn advise(advice: &Advice, stop: &Stop, sink: &Sink) -> anyhow::Result
         stop,
         "send some requests, for example with `cleave load`",
     )?;
-    let costs = source.costs(&stored.requests).await?;
+    let costs = source.costs(&stored).await?;
+    stored.move_earlier(&predict.current, &costs, predict.options.seed);
     sink(&Event::Phase("replaying the requests".to_owned()));
     let input = Input {
         requests: &stored.requests,
@@ -108,7 +109,7 @@ pub async fn advise(advice: &Advice, stop: &Stop, sink: &Sink) -> anyhow::Result
     stored.statements.move_handlers(&sides.nodes);
     let tables = stored.statements.shared_tables();
     prediction.shared_tables = tables.iter().map(common_table).collect();
-    prediction.findings = ties(&prediction, false);
+    prediction.findings = ties(&prediction);
     Ok(prediction)
 }
 

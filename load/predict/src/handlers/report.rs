@@ -29,6 +29,9 @@ pub struct Report {
     pub from: String,
     /// The predicted placement.
     pub to: String,
+    /// The edges whose repeated calls are predicted as one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub batch: Vec<String>,
     /// Overload, and what disturbed the requests that were sent.
     pub warnings: Vec<LoadWarning>,
     /// Number of requests in the traces behind the prediction.
@@ -161,6 +164,11 @@ impl Report {
             assumptions: super::assumptions(&estimate, costs),
             from: predict.current.placement.to_string(),
             to: predict.target.placement.to_string(),
+            batch: predict
+                .batch
+                .iter()
+                .map(|edge| systems::edge_name(edge))
+                .collect(),
             requests: total.count as usize,
             seed: predict.options.seed,
             build: None,
@@ -199,6 +207,15 @@ impl Report {
         indented_json(self)
     }
 
+    /// Names the change at the start of a sentence.
+    fn subject(&self) -> String {
+        match headline::names(&self.batch) {
+            edges if edges.is_empty() => format!("The placement {}", self.to),
+            edges if self.from == self.to => format!("Batching {edges}"),
+            edges => format!("With {edges} batched, the placement {}", self.to),
+        }
+    }
+
     /// Describes it like any other prediction, with the costs of Cleave's transports.
     pub fn to_document(&self) -> Document {
         let mut prediction = self.common.clone();
@@ -213,14 +230,13 @@ impl Report {
         }
         prediction.shared_tables = self.shared_tables.iter().map(common_table).collect();
         prediction.assumptions.clone_from(&self.assumptions);
-        prediction.findings = systems::ties(&prediction, false);
-        let result =
-            headline::of_change(&prediction, &format!("The placement {}", self.to)).unwrap_or_else(|| {
-                format!(
-                    "No prediction: too few stored requests would change in {}.",
-                    self.to
-                )
-            });
+        prediction.findings = systems::ties(&prediction);
+        let result = headline::of_change(&prediction, &self.subject()).unwrap_or_else(|| {
+            format!(
+                "No prediction: too few stored requests would change in {}.",
+                self.to
+            )
+        });
         let result = self.unknown.clone().unwrap_or(result);
         let mut document = document::describe(&prediction);
         document.title = warnings::headline(result, &self.warnings);

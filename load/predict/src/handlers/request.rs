@@ -3,15 +3,18 @@
 //! A trace can have several requests, and spans of their callers, if these sent a `traceparent`. Only the spans below a
 //! request belong to it.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use cleave_call::telemetry::fields;
+use cleave_load::statistics::loops::Repeated;
 use cleave_protocol::api::traces::{SpanRow, TraceDetail};
 use cleave_protocol::span::Stages;
 use cleave_protocol::{EdgeName, HandlerName, NodeName, Span, SpanKind, SpanStatus, TraceId, Transport};
 use cleave_spans::service_calls::{Names, SpanFacts, TraceCalls};
 
+use super::places::Places;
 use crate::engine::order::Order;
 use crate::engine::replay::Replay;
 use crate::engine::steps::{Role, Step, StepBuilder, StepId, Wait};
@@ -32,6 +35,18 @@ pub struct Request {
     steps: Vec<Step>,
     /// In the order of their spans.
     calls: Vec<Call>,
+    repeats: Vec<Repeat>,
+}
+
+/// A call or a statement that its caller has made before, since it was entered.
+#[derive(Debug, Clone, PartialEq)]
+struct Repeat {
+    /// The caller, and the called handler or database.
+    ends: [HandlerName; 2],
+    step: StepId,
+    is_statement: bool,
+    /// True if it would be a part of the first one.
+    is_batched: bool,
 }
 
 /// A call between two handlers. All times are in ns.
@@ -49,6 +64,8 @@ pub struct Call {
     pub duration_ns: u64,
     /// Time on the way to the callee and back, without copying arguments and results. It includes an emulated delay.
     pub round_trip_ns: u64,
+    /// Time that it adds to the work of its callee.
+    pub overhead_ns: u64,
     /// Its step, unless a consumer makes it.
     step: Option<StepId>,
 }
@@ -153,10 +170,22 @@ impl Request {
         let mut steps = Vec::new();
         let indexes =
             StepBuilder::new(&spans, &trace).append(0, &mut steps, |index| describe(&rows[index].span));
+        let mut made = BTreeSet::new();
+        let mut repeats = Vec::new();
         for (position, index) in indexes.into_iter().enumerate() {
-            calls[index]
-                .iter_mut()
-                .for_each(|call| call.step = Some(StepId::new(position)));
+            let (span, step) = (&rows[index].span, StepId::new(position));
+            calls[index].iter_mut().for_each(|call| call.step = Some(step));
+
+            if let Some((callee, what)) = span.peer.as_ref().zip(Repeated::of_span(span))
+                && !made.insert((span.parent_id, &span.name, what))
+            {
+                repeats.push(Repeat {
+                    ends: [span.handler.clone(), callee.clone()],
+                    step,
+                    is_statement: callee.as_database().is_some(),
+                    is_batched: false,
+                });
+            }
         }
         let mut request = Self {
             trace: root.span.trace_id,
@@ -165,6 +194,7 @@ impl Request {
             messages: Vec::new(),
             steps,
             calls: calls.into_iter().flatten().collect(),
+            repeats,
         };
         Self::learn_order(std::slice::from_mut(&mut request));
         Some(request)
@@ -199,6 +229,50 @@ impl Request {
             .map_or(Wait::Background, |step| self.steps[step.index()].links.wait)
     }
 
+    /// Returns the caller and the callee of each repeated call and statement.
+    pub fn repeated_edges(&self) -> impl Iterator<Item = [&str; 2]> {
+        self.repeats.iter().map(Repeat::edge)
+    }
+
+    /// Lets the repeated calls and statements of an edge become a part of the first one.
+    pub fn batch(&mut self, edge: [&str; 2]) {
+        for repeat in &mut self.repeats {
+            repeat.is_batched |= repeat.edge() == edge;
+        }
+    }
+
+    pub fn is_batched(&self, call: &Call) -> bool {
+        let mut batched = self.repeats.iter().filter(|repeat| repeat.is_batched);
+        batched.any(|repeat| Some(repeat.step) == call.step)
+    }
+
+    /// Returns the steps of the statements that a batch saves.
+    pub(crate) fn batched_statements(&self) -> impl Iterator<Item = (StepId, &Step)> {
+        let batched = self
+            .repeats
+            .iter()
+            .filter(|repeat| repeat.is_batched && repeat.is_statement);
+        batched.map(|repeat| (repeat.step, &self.steps[repeat.step.index()]))
+    }
+
+    /// Makes it a request of another placement, in which each call takes so many ns longer.
+    pub fn move_to(&mut self, places: &Places, extra: &[f64]) {
+        let (replay, replayed) = self.run(1.0, extra);
+        replay.record(&mut self.steps);
+
+        for ((call, extra), duration_ns) in self.calls.iter_mut().zip(extra).zip(replayed.calls_ns) {
+            let route = places.route(call);
+            call.nodes = places.nodes_of(call);
+            call.is_remote = route.is_remote();
+            if call.transport != Transport::Queue {
+                call.transport = route.transport;
+            }
+            call.duration_ns = duration_ns;
+            call.round_trip_ns = call.round_trip_ns.saturating_add_signed(*extra as i64);
+            call.overhead_ns = call.overhead_ns.saturating_add_signed(*extra as i64);
+        }
+    }
+
     /// Returns the durations without the round trips of the remote calls that `is_local` selects.
     pub fn without_round_trips(&self, is_local: impl Fn(&Call) -> bool) -> Replayed {
         let extra = |call: &Call| {
@@ -215,8 +289,15 @@ impl Request {
     /// `slowdown` multiplies all recorded times. `extra` has the
     /// additional ns of each call, which can be negative.
     pub fn replay(&self, slowdown: f64, extra: &[f64]) -> Replayed {
+        self.run(slowdown, extra).1
+    }
+
+    fn run(&self, slowdown: f64, extra: &[f64]) -> (Replay, Replayed) {
         let mut replay = Replay::default();
         replay.begin(&self.steps);
+        for (id, statement) in self.batched_statements() {
+            replay.lengthen(id, -(statement.duration as f64));
+        }
         for (call, extra) in self.calls().zip(extra) {
             call.step
                 .into_iter()
@@ -224,10 +305,17 @@ impl Request {
         }
         let duration = replay.run(&self.steps, slowdown);
         let call = |call: &Call| call.step.map_or(call.duration_ns, |step| replay.duration(step));
-        Replayed {
+        let replayed = Replayed {
             request_ns: duration,
             calls_ns: self.calls().map(call).collect(),
-        }
+        };
+        (replay, replayed)
+    }
+}
+
+impl Repeat {
+    fn edge(&self) -> [&str; 2] {
+        self.ends.each_ref().map(HandlerName::as_str)
     }
 }
 
@@ -275,6 +363,7 @@ fn call(span: &Span, start_ns: u64) -> Option<Call> {
         start_ns,
         duration_ns: span.duration_ns,
         round_trip_ns: stages.send + stages.travel,
+        overhead_ns: stages.overhead(),
         step: None,
     })
 }

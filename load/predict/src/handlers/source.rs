@@ -27,8 +27,9 @@ use super::queueing::Usage;
 use super::request::{Call, Request};
 use super::traces::{self, REQUESTS_MAX, Stored};
 use super::{Load, Predict};
+use crate::REQUESTS_MIN;
 
-/// Number of past placements that are searched for calls between processes.
+/// Number of past placements that are searched for requests, and for calls between processes.
 const PERIODS_MAX: usize = 12;
 /// Number of requests that are read for each of them.
 const PERIOD_REQUESTS_MAX: usize = 300;
@@ -63,10 +64,11 @@ impl<'p> Source<'p> {
         }
     }
 
-    /// Reads the stored requests of the current placement, and measures the use of the CPU now.
+    /// Reads the stored requests of the current placement, and of earlier ones if they are too few. Measures the use of
+    /// the CPU now.
     pub(super) async fn stored(&mut self, age_max: Duration) -> anyhow::Result<(Stored, Option<Usage>)> {
         let now = (self.predict.now_ms)();
-        let current = traces::periods(&self.api, now).await?.into_iter().next();
+        let mut periods = traces::periods(&self.api, now).await?.into_iter();
         // Before its start, the node may have had another placement, or another kind of build.
         let started = self
             .api
@@ -75,9 +77,19 @@ impl<'p> Source<'p> {
             .context("read the status")?
             .started_unix_ms;
         let oldest = now.saturating_sub(age_max.as_millis() as u64).max(started);
-        let start = current.map_or(oldest, |current| current.times.start.max(oldest));
+        let start = periods
+            .next()
+            .map_or(oldest, |current| current.times.start.max(oldest));
         self.spoiled = traces::spoiled_runs(&self.api).await;
-        let stored = self.read(&self.api, &(start..now), REQUESTS_MAX).await?;
+        let mut stored = self.read(&self.api, &(start..now), REQUESTS_MAX).await?;
+        // The event log does not say which calls an emulated network has delayed.
+        for period in periods.filter(|period| !period.is_emulated).take(PERIODS_MAX) {
+            let times = period.times.start.max(oldest)..period.times.end;
+            if stored.requests.len() < REQUESTS_MIN && !times.is_empty() {
+                traces::add_earlier(&mut stored, &self.api, &times, &self.spoiled, self.stop).await?;
+            }
+        }
+
         let edges = self
             .api
             .fetch(&endpoints::EDGES)
@@ -174,7 +186,7 @@ impl<'p> Source<'p> {
 
     /// Learns the costs of calls from the current placement, from past ones and from the sides of experiments. Those
     /// that are most similar to the predicted one count first: a call costs more if many other calls cross processes.
-    pub(super) async fn costs(&mut self, requests: &[Request]) -> anyhow::Result<Costs> {
+    pub(super) async fn costs(&mut self, stored: &Stored) -> anyhow::Result<Costs> {
         let estimates: EdgeCosts = self
             .api
             .fetch(&endpoints::EDGE_COSTS)
@@ -209,13 +221,14 @@ impl<'p> Source<'p> {
             past.push(stored.await?.requests);
         }
         let target = &self.predict.target;
-        let wanted = remote_calls(requests, |call| target.route(call).is_remote());
+        let wanted = remote_calls(&stored.requests, |call| target.route(call).is_remote());
         let distance = |source: &[Request]| {
             let found = remote_calls(source, |call| call.is_remote);
             (found.max(0.1) / wanted.max(0.1)).ln().abs()
         };
         let past = past.iter().map(|requests| (requests.as_slice(), None));
-        let mut sources: Vec<Calls<'_>> = past.chain([(requests, Some(&self.predict.current))]).collect();
+        let current = (stored.of_current_placement(), Some(&self.predict.current));
+        let mut sources: Vec<Calls<'_>> = past.chain([current]).collect();
         sources.sort_by(|(a, _), (b, _)| distance(a).total_cmp(&distance(b)));
 
         let mut costs = Costs::new(&sources, &estimates);

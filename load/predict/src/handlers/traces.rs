@@ -1,6 +1,6 @@
 //! Reads stored requests and past placements from Cleave's API, the newest first.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Instant;
 
@@ -15,10 +15,14 @@ use cleave_protocol::api::load_runs::LoadRun;
 use cleave_protocol::api::load_tests::{LoadWarning, LoadWarningKind};
 use cleave_protocol::api::placement::Mode;
 use cleave_protocol::api::traces::TraceQuery;
-use cleave_protocol::{Span, TransportOptions};
+use cleave_protocol::{InvalidInput, Span, TransportOptions, edge_ends, invalid};
 
+use super::costs::Costs;
+use super::estimate::move_to_current;
 use super::facts::spans_of_messages;
+use super::places::Places;
 use super::request::{Request, Unusable};
+use crate::systems::list;
 
 /// Maximum number of requests. More would not change an estimate, but each is one request to the API.
 pub const REQUESTS_MAX: usize = 1_500;
@@ -27,11 +31,43 @@ pub const REQUESTS_MAX: usize = 1_500;
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Stored {
     pub requests: Vec<Request>,
+    /// Number of the last requests that ran in earlier placements.
+    pub earlier: usize,
+    /// Number of those whose times are estimated, because their calls travel in another way now.
+    pub estimated: usize,
     pub unusable: BTreeMap<Unusable, usize>,
     /// Statements of all traces, also of those that are not used.
     pub statements: TracedStatements,
     /// Spans of the traces of all requests, and of their messages.
     pub spans: Vec<Span>,
+}
+
+impl Stored {
+    /// Returns the requests that ran in the current placement.
+    pub fn of_current_placement(&self) -> &[Request] {
+        &self.requests[..self.requests.len() - self.earlier]
+    }
+
+    /// Gives the requests of earlier placements the times that they would have in the current one.
+    pub fn move_earlier(&mut self, current: &Places, costs: &Costs, seed: u64) {
+        let first = self.of_current_placement().len();
+        self.estimated = move_to_current(&mut self.requests[first..], current, costs, seed);
+    }
+
+    /// Batches the repeated calls or statements of an edge such as `store->pricing`. Fails if it has none.
+    pub fn batch(&mut self, edge: &str) -> Result<(), InvalidInput> {
+        let repeated: BTreeSet<[&str; 2]> = self.requests.iter().flat_map(Request::repeated_edges).collect();
+        let Some(ends) = edge_ends(edge).filter(|ends| repeated.contains(ends)) else {
+            let known = list(repeated.iter().map(|ends| ends.join("->")));
+            return Err(invalid!(
+                "the stored requests have no repeated call `{edge}`; they have {}",
+                if known.is_empty() { "none" } else { known.as_str() }
+            ));
+        };
+
+        self.requests.iter_mut().for_each(|request| request.batch(ends));
+        Ok(())
+    }
 }
 
 /// Time in which one placement was active, in ms since the Unix epoch.
@@ -51,7 +87,31 @@ pub async fn read(
     requests_max: usize,
     stop: &Stop,
 ) -> anyhow::Result<Stored> {
-    read_matching(api, api.request_query(times), spoiled, requests_max, stop).await
+    let mut stored = Stored::default();
+    add_matching(
+        &mut stored,
+        api,
+        api.request_query(times),
+        spoiled,
+        requests_max,
+        stop,
+    )
+    .await?;
+    Ok(stored)
+}
+
+/// Adds the requests of an earlier placement.
+pub async fn add_earlier(
+    stored: &mut Stored,
+    api: &Api,
+    times: &Range<u64>,
+    spoiled: &[Range<u64>],
+    stop: &Stop,
+) -> anyhow::Result<()> {
+    let before = stored.requests.len();
+    add_matching(stored, api, api.request_query(times), spoiled, REQUESTS_MAX, stop).await?;
+    stored.earlier += stored.requests.len() - before;
+    Ok(())
 }
 
 /// Reads the requests that the sides of experiments have served in a mode, without an emulated network.
@@ -73,17 +133,19 @@ pub async fn read_of_sides(
         )),
         ..api.request_query(times)
     };
-    read_matching(api, query, spoiled, requests_max, stop).await
+    let mut stored = Stored::default();
+    add_matching(&mut stored, api, query, spoiled, requests_max, stop).await?;
+    Ok(stored)
 }
 
-async fn read_matching(
+async fn add_matching(
+    stored: &mut Stored,
     api: &Api,
     mut query: TraceQuery,
     spoiled: &[Range<u64>],
     requests_max: usize,
     stop: &Stop,
-) -> anyhow::Result<Stored> {
-    let mut stored = Stored::default();
+) -> anyhow::Result<()> {
     let end_ms = query.to.unwrap_or(u64::MAX);
     'pages: loop {
         let page = api.traces(&query).await?;
@@ -132,7 +194,7 @@ async fn read_matching(
         }
     }
     Request::learn_order(&mut stored.requests);
-    Ok(stored)
+    Ok(())
 }
 
 /// Returns the times of the stored load tests that overloaded the node. Their requests mostly waited.

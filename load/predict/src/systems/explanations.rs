@@ -64,8 +64,8 @@ pub(super) fn waits(workload: &Workload, mean_ns: u64) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Returns the loops, shared tables and cycles of a prediction as findings. `--batch` is only for other systems.
-pub(crate) fn ties(prediction: &Prediction, can_batch: bool) -> Vec<Finding> {
+/// Returns the loops, shared tables and cycles of a prediction as findings.
+pub(crate) fn ties(prediction: &Prediction) -> Vec<Finding> {
     let cycle = |members: &Vec<String>| Finding {
         kind: FindingKind::Cycle,
         text: format!(
@@ -80,7 +80,7 @@ pub(crate) fn ties(prediction: &Prediction, can_batch: bool) -> Vec<Finding> {
     let loops = prediction
         .loops
         .iter()
-        .map(|found| of_loop(found, batch_option(prediction, found).filter(|_| can_batch)));
+        .map(|found| of_loop(found, batch_option(prediction, found)));
     loops
         .chain(tables.into_iter().map(of_table))
         .chain(prediction.cycles.iter().map(cycle))

@@ -5,6 +5,7 @@ use cleave_protocol::api::edge_costs::EdgeCosts;
 use cleave_protocol::api::placement::{Mode, Placement};
 
 use super::super::request::tests::{request, with_one_interface};
+use super::super::traces::Stored;
 use super::*;
 
 /// Calls over QUIC cost this.
@@ -263,4 +264,50 @@ fn calls_are_counted_by_callee_and_in_consumers() {
     assert_eq!(edges, expected.into());
     // No request waits for a consumer.
     assert_eq!((estimate.total.count, estimate.total.predicted.p99), (2, 1_000));
+}
+
+#[test]
+fn batch_leaves_one_round_trip_with_and_without_a_split() {
+    // Each call travels for 10 µs.
+    let calls = [100_000, 200_000, 300_000].map(|start| ("cart", start, 50_000));
+    let mut stored = Stored {
+        requests: vec![request(1_000_000, Transport::Direct, &calls); 50],
+        ..Stored::default()
+    };
+    let error = stored.batch("frontend->ad").unwrap_err().to_string();
+    assert!(error.ends_with("they have frontend->cart"), "{error}");
+    stored.batch("frontend -> cart").unwrap();
+
+    let costs = costs(&[&requests(Transport::Quic, QUIC_NS, 1)]);
+    let predicted = |cart: &str| {
+        let total = rows(
+            &stored.requests,
+            [&places("home", ""), &places(cart, "")],
+            &costs,
+            None,
+        )
+        .total;
+        assert_eq!((total.current.p50, total.is_affected), (1_000_000, true));
+        total.predicted.p50
+    };
+    assert_eq!(predicted("home"), 1_000_000 - 20_000);
+    assert_eq!(predicted("cart"), 1_000_000 - 30_000 + QUIC_NS);
+}
+
+#[test]
+fn requests_of_an_earlier_placement_get_the_times_of_the_current_one() {
+    let local = requests(Transport::Direct, 10_000, 1);
+    let costs = costs(&[&requests(Transport::Quic, QUIC_NS, 1), &local]);
+    let (together, apart) = (places("home", ""), places("cart", ""));
+
+    let mut unchanged = local.clone();
+    assert_eq!(move_to_current(&mut unchanged, &together, &costs, 1), 0);
+    assert_eq!(unchanged, local);
+
+    let mut moved = local;
+    assert_eq!(move_to_current(&mut moved, &apart, &costs, 1), 100);
+    let merge = rows(&moved, [&apart, &together], &costs, None);
+    assert_eq!(merge.total.current.p50, 1_000_000 + QUIC_NS - 10_000);
+    assert_eq!(merge.total.predicted.p50, 1_000_000);
+    assert_eq!(merge.edges[0].row.current.p50, 50_000 + QUIC_NS - 10_000);
 }

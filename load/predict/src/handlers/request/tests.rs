@@ -1,6 +1,7 @@
 //! Tests of reading and replaying requests. Also creates requests for other tests.
 
 use cleave_protocol::api::traces::TraceSummary;
+use cleave_protocol::external::DB_QUERY_TEXT;
 use cleave_protocol::span::Value;
 use cleave_protocol::{CalleeStages, CallerStages, SpanId};
 
@@ -251,4 +252,28 @@ fn external_calls_need_no_callee_span_and_keep_their_time() {
     assert_eq!(request.calls().count(), 1);
     assert_eq!(request.replay(1.0, &[50.0]).request_ns, 1_050);
     assert_eq!(request.replay(2.0, &[0.0]).request_ns, 1_500);
+}
+
+#[test]
+fn batch_saves_only_the_statements_that_repeat_one_of_the_same_call() {
+    let mut trace = trace(1_000, Transport::Direct, &[]);
+    for (id, text, time) in [
+        (2, "A", (100, 50)),
+        (3, "B", (200, 60)),
+        (4, "A", (300, 70)),
+        (5, "A", (400, 80)),
+    ] {
+        let mut statement = row(id, Some(1), ("frontend", SpanKind::Client), time);
+        statement.span.peer = Some("db:shop".parse().unwrap());
+        statement.span.transport = Some(Transport::External);
+        statement.span.attributes = vec![(DB_QUERY_TEXT.into(), Value::Text(text.into()))];
+        statement.depth = 1;
+        trace.spans.push(statement);
+    }
+    let mut request = Request::all_of(&trace).remove(0).unwrap();
+
+    request.batch(["cart", "db:shop"]);
+    assert_eq!(request.replay(1.0, &[]).request_ns, 1_000);
+    request.batch(["frontend", "db:shop"]);
+    assert_eq!(request.replay(1.0, &[]).request_ns, 1_000 - 70 - 80);
 }
