@@ -9,6 +9,7 @@ use wasmparser::{ComponentAlias, ComponentExternalKind as Sort, ComponentInstanc
 
 use crate::contract::{Contract, Kind, Port, semver_range};
 use crate::sections::{self, ITEMS_MAX};
+use crate::stub::is_stub;
 use crate::{DEPTH_MAX, Error, MEMBERS_MAX};
 
 /// The beginning of the names of Cleave's own custom sections, such as those with read-only folders.
@@ -29,6 +30,7 @@ pub(crate) struct Member<'f> {
     pub(crate) contract: Contract<'f>,
     /// False if no export of the file leads to it.
     pub(crate) is_used: bool,
+    pub(crate) is_stub: bool,
 }
 
 pub(crate) struct Import<'f> {
@@ -53,14 +55,19 @@ pub(crate) struct Source<'f> {
 }
 
 impl<'f> Graph<'f> {
-    /// Returns `None` for a file with fewer than two members, or with code of its own.
+    /// Returns `None` for a file with fewer than two members besides stubs, or with code of its own.
     pub(crate) fn read(file: &'f [u8]) -> Result<Option<Self>, Error> {
         let mut reader = Reader::default();
         if !Parser::is_component(file) || reader.has_code(file)? {
             return Ok(None);
         }
         let exports = reader.follow(file, None, 1)?;
-        if reader.instances.len() < 2 {
+        let stubs: Vec<bool> = reader
+            .instances
+            .iter()
+            .map(|instance| is_stub(instance.component))
+            .collect();
+        if stubs.iter().filter(|is_stub| !**is_stub).count() < 2 {
             return Ok(None);
         }
 
@@ -70,11 +77,12 @@ impl<'f> Graph<'f> {
             exports: Vec::new(),
             own_sections: reader.own_sections,
         };
-        for instance in &reader.instances {
+        for (instance, is_stub) in reader.instances.iter().zip(stubs) {
             graph.members.push(Member {
                 component: instance.component,
                 contract: Contract::read(instance.component)?,
                 is_used: false,
+                is_stub,
             });
         }
         for (name, item) in exports {

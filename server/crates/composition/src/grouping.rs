@@ -48,6 +48,7 @@ impl Grouping {
             })),
             part_of: Vec::from_iter(0..graph.members.len()),
         };
+        grouper.join_stubs();
 
         let mut reasons = Vec::new();
         while let Some(Join { members, reason }) = grouper.next_join(is_reserved) {
@@ -83,6 +84,18 @@ impl Grouping {
 }
 
 impl<'g, 'f> Grouper<'g, 'f> {
+    /// Puts each stub into the part of an importer. That needs no reason, because the user has not composed them.
+    fn join_stubs(&mut self) {
+        // The calls of an importer come before those of its providers.
+        for call in &self.calls {
+            if let Some(source) = call.import.source
+                && self.graph.members[source.member].is_stub
+            {
+                self.part_of[source.member] = self.part_of[call.import.member];
+            }
+        }
+    }
+
     fn next_join(&self, is_reserved: &dyn Fn(&str) -> bool) -> Option<Join> {
         self.unroutable_call(is_reserved)
             .or_else(|| self.second_exporter_of_file())

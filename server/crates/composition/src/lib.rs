@@ -2,7 +2,8 @@
 //!
 //! A *member* is an instance of a nested component with code. A *part* is what becomes one handler: a member, or several
 //! that cannot be separated. `graph` reads the members and their wiring, `grouping` chooses the parts, and `encode`
-//! writes each part as a component.
+//! writes each part as a component. A *stub* is a member that can only trap. Toolchains plug one into an import that their
+//! runtime does not need, so it counts as a piece of its importer.
 //!
 //! Invariants:
 //! - The first part has exactly the exports of the file. No other part is called from outside.
@@ -16,6 +17,7 @@ mod encode;
 mod graph;
 mod grouping;
 mod sections;
+mod stub;
 
 pub use encode::{Part, Wire, plug};
 pub use sections::{append_section, request_parts, without_request};

@@ -16,7 +16,7 @@ fn interface(word: &str) -> (String, &'static str) {
 }
 
 /// Returns a composed file. Each member is written as `IMPORT=MEMBER IMPORT > EXPORT EXPORT`; an import without the
-/// number of its provider is one of the file. `exports` are written as imports are.
+/// number of its provider is one of the file. `exports` are written as imports are. A member that exports `stub` traps.
 fn composed(members: &[&str], exports: &str) -> Vec<u8> {
     let mut outer = std::collections::BTreeSet::new();
     let mut text = String::new();
@@ -35,8 +35,11 @@ fn composed(members: &[&str], exports: &str) -> Vec<u8> {
                 format!(r#"(with "{name}" (instance $m{provider} "{name}"))"#)
             };
         }
-        body += r#"(core module $m (func (export "f") (result i32) i32.const 7)) (core instance $i (instantiate $m))
-            (func $f (result u32) (canon lift (core func $i "f"))) (type $r (resource (rep i32)))"#;
+        let code = if exports.trim() == "stub" { "unreachable" } else { "i32.const 7" };
+        body += &format!(
+            r#"(core module $m (func (export "f") (result i32) {code}) (func)) (core instance $i (instantiate $m))
+            (func $f (result u32) (canon lift (core func $i "f"))) (type $r (resource (rep i32)))"#
+        );
         for word in exports.split_whitespace() {
             let resource = if word.ends_with("-r") { r#"(export "r" (type $r))"# } else { "" };
             let name = interface(word).0;
@@ -132,6 +135,16 @@ fn only_members_that_cannot_be_separated_share_a_part() {
         assert_eq!(parts, expected, "{members:?}");
         assert!(reasons.contains(reason), "{reasons}");
     }
+}
+
+#[test]
+fn stub_of_a_toolchain_is_no_part() {
+    let alone = composed(&["> stub", "stub=0 log > app"], "app=1");
+    assert!(read(&alone).unwrap().is_none());
+
+    let (parts, reasons) = parts(&["> stub", "stub=0 > x", "> stub", "stub=2 x=1 > app"], "app=3");
+    assert_eq!(parts, ["x=1 > app", "> x"]);
+    assert_eq!(reasons, "");
 }
 
 #[test]
