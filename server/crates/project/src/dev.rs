@@ -4,6 +4,7 @@ pub mod build;
 pub mod install;
 mod packages;
 mod rust_target;
+mod shared_tools;
 pub mod sources;
 mod support_files;
 mod tools;

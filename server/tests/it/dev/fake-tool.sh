@@ -12,6 +12,14 @@ install_into() {
     esac
 }
 
+# Writes a tool in the version that VERSION names, and a library. Like pip and npm, it replaces files.
+unpack() {
+    mkdir -p "$1" "$2"
+    rm -f "$1/code" "$2/code"
+    echo "tool ${VERSION:-1}" > "$1/code"
+    echo library > "$2/code"
+}
+
 build_into() {
     echo "build $handler" >> "$MACHINE/steps"
     cp "$MACHINE/$handler.wasm" "$1"
@@ -25,9 +33,18 @@ case "$(basename "$0") $*" in
         touch .venv/bin/pip
         ;;
     "python -m pip install "*--force-reinstall) rm .venv/half-written && install_into .venv ;;
-    "python -m pip install "*) ln -sf python .venv/bin/componentize-py && install_into .venv ;;
+    "python -m pip install "*)
+        ln -sf python .venv/bin/componentize-py
+        unpack .venv/lib/python3/site-packages/componentize_py .venv/lib/python3/site-packages/library
+        install_into .venv
+        ;;
     "python src/cleave/build.py "*) mkdir -p build/0 build/2 build/python && build_into build ;;
-    "npm install "*) install_into node_modules && echo changed >> package-lock.json ;;
+    "npm install "*)
+        unpack node_modules/jco node_modules/library
+        echo '{"packages": {"node_modules/jco": {"dev": true}, "node_modules/library": {}}}' > node_modules/.package-lock.json
+        install_into node_modules
+        echo changed >> package-lock.json
+        ;;
     "npm run "*) build_into . ;;
     "rustc --print target-libdir "*) echo "$MACHINE/library" ;;
     "rustup target add "*) install_into "$MACHINE" && mkdir "$MACHINE/library" ;;

@@ -1,7 +1,7 @@
 //! `cleave dev` installs the tools of the projects of `cleave new`. A script stands in for all tools.
 
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -111,6 +111,65 @@ fn packages_are_installed_once_for_both_handlers() {
         fs::remove_dir_all(machine.project.join(language.folder)).unwrap();
         machine.build().ok();
         assert_eq!(machine.take_steps(), "install, build greeter, build web");
+    }
+}
+
+#[test]
+fn added_handlers_share_equal_tools_and_nothing_else() {
+    for (language, manifest, packages, tool) in [
+        (
+            PYTHON,
+            "requirements.txt",
+            ".venv/lib/python3/site-packages",
+            "componentize_py",
+        ),
+        (JS, "package.json", "node_modules", "jco"),
+    ] {
+        let machine = Machine::new(language.name, "--http");
+        cleave_in(
+            &machine.project,
+            &["new", "--add", "web", "--lang", language.name],
+        )
+        .ok();
+        let file = |handler: &str, package: &str| {
+            machine
+                .project
+                .join(handler)
+                .join(packages)
+                .join(package)
+                .join("code")
+        };
+        let links = |package: &str| file("web", package).metadata().unwrap().nlink();
+
+        let ran = machine.build().ok();
+        assert!(
+            ran.stderr.contains("of tools with other handlers"),
+            "{}",
+            ran.stderr
+        );
+        assert_eq!((links(tool), links("library")), (2, 1));
+        assert!(file("web", tool).metadata().unwrap().permissions().readonly());
+
+        // One handler pins another version.
+        machine.change(&format!("web/{manifest}"));
+        finish(machine.dev(&["--once"]).env("VERSION", "2")).ok();
+        assert_eq!(
+            [read(file("", tool)), read(file("web", tool))],
+            ["tool 1\n", "tool 2\n"]
+        );
+
+        // The user has installed these packages.
+        write(&file("web", tool), "tool 1\n");
+        fs::remove_file(
+            machine
+                .project
+                .join("web")
+                .join(language.folder)
+                .join(".cleave-installed"),
+        )
+        .unwrap();
+        machine.build().ok();
+        assert_eq!(links(tool), 2);
     }
 }
 

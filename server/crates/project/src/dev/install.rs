@@ -2,6 +2,7 @@
 //!
 //! A record in the folder of the packages has a hash of those files. So it is deleted with the folder, and handlers that
 //! share the folder install once. Packages that the user has installed have no record, and count as current.
+//! Both kinds then share their tools with the other handlers, see `shared_tools`.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -10,10 +11,11 @@ use std::process::{ExitStatus, Stdio};
 
 use cleave_common::command_error::{Error, failed};
 use cleave_common::process_tree;
+use cleave_protocol::format::size;
 use tokio::process::Command;
 
 use super::packages::{Manager, Packages};
-use super::tools;
+use super::{shared_tools, tools};
 use crate::{Build, Project, Say};
 
 const RECORD: &str = ".cleave-installed";
@@ -52,13 +54,15 @@ async fn update_folder(project: &Project, packages: &Packages, say: Say) -> Resu
         None => {
             // A read-only folder works without a record.
             let _ = fs::write(&record, current());
+            if let Ok(_lock) = lock(&packages.folder) {
+                share_tools(project, packages, say);
+            }
             return Ok(());
         }
     };
     let is_repair = stored.as_deref() == Some(RUNNING);
 
-    let root = project.root.canonicalize().unwrap_or_default();
-    let shown = packages.folder.strip_prefix(root).unwrap_or(&packages.folder);
+    let shown = shown_folder(project, packages);
     let _lock = lock(&packages.folder)?;
     say(&format!(
         "installing tools and packages into {}{reason}",
@@ -85,7 +89,41 @@ async fn update_folder(project: &Project, packages: &Packages, say: Say) -> Resu
             remedy(&command)
         ));
     }
-    store(&current())
+    store(&current())?;
+    share_tools(project, packages, say);
+    Ok(())
+}
+
+fn share_tools(project: &Project, packages: &Packages, say: Say) {
+    let is_complete = |folder: &PathBuf| {
+        fs::read_to_string(folder.join(RECORD)).is_ok_and(|record| record != RUNNING && record != FAILED)
+    };
+    let all = project
+        .builds
+        .iter()
+        .flat_map(|build| Packages::of(project, build));
+    let others: Vec<PathBuf> = all
+        .filter(|other| other.manager == packages.manager && other.folder != packages.folder)
+        .map(|other| other.folder)
+        .filter(is_complete)
+        .collect();
+    if others.is_empty() {
+        return;
+    }
+
+    let saved_bytes = shared_tools::share(packages, &others);
+    if saved_bytes > 0 {
+        let shown = shown_folder(project, packages).display();
+        say(&format!(
+            "{shown} shares {} of tools with other handlers",
+            size(saved_bytes)
+        ));
+    }
+}
+
+fn shown_folder<'p>(project: &Project, packages: &'p Packages) -> &'p Path {
+    let root = project.root.canonicalize().unwrap_or_default();
+    packages.folder.strip_prefix(root).unwrap_or(&packages.folder)
 }
 
 fn commands(packages: &Packages, is_repair: bool) -> Vec<String> {

@@ -16,6 +16,8 @@ const VENV: &str = ".venv";
 const REQUIREMENTS: &str = "requirements.txt";
 const NODE_MODULES: &str = "node_modules";
 const PACKAGE_JSON: &str = "package.json";
+/// The file in `node_modules` in which npm lists what it has installed.
+const NPM_RECORD: &str = ".package-lock.json";
 const OTHER_LOCK_FILES: [&str; 4] = ["pnpm-lock.yaml", "yarn.lock", "bun.lock", "bun.lockb"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +49,38 @@ impl Packages {
             program => Self::of_pip(&build.root.join(program)),
         });
         found.filter(|packages| !packages.folder.is_symlink()).collect()
+    }
+
+    /// Returns the folders of the packages that only build the handler: that of the program in `tools`, or what npm has
+    /// installed only for `devDependencies`.
+    pub fn tool_folders(&self) -> Vec<PathBuf> {
+        let folders: Vec<PathBuf> = match self.manager {
+            Manager::Pip => {
+                let program = self.evidence.file_name().unwrap_or_default();
+                let package = program.to_string_lossy().replace('-', "_");
+                let versions = fs::read_dir(self.folder.join("lib"))
+                    .into_iter()
+                    .flatten()
+                    .flatten();
+                versions
+                    .map(|version| version.path().join("site-packages").join(&package))
+                    .collect()
+            }
+            Manager::Npm => {
+                let installed = read_json(&self.folder.join(NPM_RECORD));
+                let packages = installed["packages"].as_object().into_iter().flatten();
+                packages
+                    .filter(|(_, package)| package["dev"] == true)
+                    .map(|(path, _)| self.directory.join(path))
+                    .collect()
+            }
+        };
+
+        // A link leads to files of the user.
+        let is_inside = |folder: &PathBuf| {
+            folder.starts_with(&self.folder) && folder.canonicalize().is_ok_and(|real| real == *folder)
+        };
+        folders.into_iter().filter(is_inside).collect()
     }
 
     fn of_pip(program: &Path) -> Option<Self> {
@@ -116,11 +150,15 @@ fn npm_root(build: &Build) -> Option<PathBuf> {
 
 /// Returns true if `workspaces` in the `package.json` of a directory names the member, or its parent with `/*`.
 fn has_member(directory: &Path, member: &Path) -> bool {
-    let text = fs::read(directory.join(PACKAGE_JSON)).unwrap_or_default();
-    let manifest: Value = serde_json::from_slice(&text).unwrap_or_default();
+    let manifest = read_json(&directory.join(PACKAGE_JSON));
     let patterns = manifest["workspaces"].as_array().into_iter().flatten();
     patterns
         .filter_map(Value::as_str)
         .map(|pattern| directory.join(pattern))
         .any(|path| path == member || path == member.with_file_name("*"))
+}
+
+/// A file that cannot be read counts as `null`.
+fn read_json(file: &Path) -> Value {
+    serde_json::from_slice(&fs::read(file).unwrap_or_default()).unwrap_or_default()
 }

@@ -93,7 +93,7 @@ fn hash_sources(build: &Build) -> Option<blake3::Hash> {
     has_files.then(|| hasher.finalize())
 }
 
-fn hash_file(path: &Path) -> Option<blake3::Hash> {
+pub(super) fn hash_file(path: &Path) -> Option<blake3::Hash> {
     let mut hasher = blake3::Hasher::new();
     hasher.update_reader(File::open(path).ok()?).ok()?;
     Some(hasher.finalize())
