@@ -10,6 +10,7 @@ mod check_answers;
 mod checks;
 mod choice;
 pub(super) mod compare;
+mod compiling;
 mod execution;
 mod interrupt;
 mod job;

@@ -69,14 +69,16 @@ fn page_of_a_node_without_a_root_handler_says_where_handlers_are() {
 }
 
 #[test]
-fn deployment_is_not_logged_as_a_new_placement() {
+fn neither_start_nor_deployment_is_logged_as_a_new_placement() {
     let mut home = Home::with(&["currency"]).start();
+    let placed = home.place(&json!({"mode": "together", "transport": "codec"}));
     home.install_component("ad", "ad");
     home.wait_serving("ad");
 
     let (_, log) = home.interrupt();
-    let lines = log.iter().filter(|line| line.contains("placement 1 is active"));
-    assert_eq!(lines.count(), 1, "{log:#?}");
+    let lines: Vec<_> = log.iter().filter(|line| line.contains(" is active")).collect();
+    let change = format!("placement {} is active", placed.generation);
+    assert!(lines.len() == 1 && lines[0].contains(&change), "{log:#?}");
 }
 
 #[test]

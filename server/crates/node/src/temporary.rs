@@ -24,6 +24,11 @@ impl Addresses {
     }
 }
 
+/// Tells the command that each file serves or is rejected, with a second line. Until then, the API shows the progress.
+pub fn print_loaded() {
+    let _ = writeln!(std::io::stdout(), "loaded");
+}
+
 /// Lets this process get SIGTERM when its parent, the process `command`, ends. Fails if that has already ended.
 pub fn end_with(command: u32) -> anyhow::Result<()> {
     cleave_os::system()

@@ -163,7 +163,13 @@ impl Execution {
 
         let path = self.experiment.requests.path.as_ref();
         let named = self.call().ok().flatten().or_else(|| path?.parse().ok());
-        let failed = named.filter(|line| !is_missed || matches!(line, RequestLine::Call { .. }));
+        let mut failed = named.filter(|line| !is_missed || matches!(line, RequestLine::Call { .. }));
+        // The answer of the ingress advises the operator of a node, and no other path would help.
+        if self.has_own_node() && path.is_some() && proposals::serves_no_path(&server).await {
+            error =
+                Error::Scenario("no file exports an HTTP handler, so --target reaches nothing".to_owned());
+            failed = None;
+        }
         let split = self.experiment.sides.split_handlers();
         let remedy = proposals::remedy(&server, &split, is_named, failed.as_ref()).await;
         Error::Scenario(format!("{error}{remedy}"))

@@ -25,6 +25,7 @@ use cleave_report::format::list;
 use cleave_runtime::artifact::PLAIN_FUNCTIONS;
 
 use super::choice::CallArg;
+use super::compiling::with_progress;
 use super::execution::{Execution, NodeKind};
 use super::output::OutputArgs;
 use super::saving::{self, SavingArgs};
@@ -216,9 +217,12 @@ async fn measure_on(
 ) -> Result<ExitCode, Error> {
     load.server = node.addresses().await?.api;
     let client = client::for_server(&load.server);
+    let sink = load.sink();
+    with_progress(&client, &sink, node.wait_for_files()).await?;
+
     let mut composed = Vec::new();
     for file in files {
-        composed.extend(take_apart(&client, file, &load.sink()).await?);
+        composed.extend(with_progress(&client, &sink, take_apart(&client, file, &sink)).await?);
     }
     let has_grants = !allow.is_empty();
     load.node = NodeKind::OfFiles { has_grants, composed };

@@ -149,6 +149,14 @@ pub(super) async fn remedy(
     text
 }
 
+/// Returns true if the node has neither a web handler nor a public function.
+pub(super) async fn serves_no_path(server: &Client) -> bool {
+    let handlers = server.fetch(&endpoints::HANDLERS).await;
+    let public = server.fetch(&endpoints::PROTOS).await;
+    handlers.is_ok_and(|page| page.items.iter().all(|handler| !handler.http))
+        && public.is_ok_and(|page| page.items.is_empty())
+}
+
 /// Returns the line about the parts of a failed request that can be wrong. A crash or a status does not show whether
 /// the request or the module is at fault, so the line names both.
 fn what_to_check(failed: &RequestLine) -> String {

@@ -11,8 +11,8 @@ use clap::Args;
 use cleave_config::Allowed;
 use cleave_node::temporary::Addresses;
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::process::{Child, Command};
+use tokio::io::{AsyncBufReadExt, BufReader, Lines};
+use tokio::process::{Child, ChildStdout, Command};
 
 /// Time for the node to finish its requests and delete its data.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -26,7 +26,10 @@ pub(super) struct ShopArgs {
 }
 
 #[derive(Debug)]
-pub(super) struct TemporaryNode(Child);
+pub(super) struct TemporaryNode {
+    process: Child,
+    output: Lines<BufReader<ChildStdout>>,
+}
 
 impl TemporaryNode {
     /// Starts a node with these files, or the demo shop if there are none. Its errors go to standard error.
@@ -47,25 +50,42 @@ impl TemporaryNode {
         if std::env::var_os(crate::LOG_VARIABLE).is_none() {
             command.env(crate::LOG_VARIABLE, "off");
         }
-        command.spawn().map(Self).context("start a temporary node")
+
+        let mut process = command.spawn().context("start a temporary node")?;
+        let output = process.stdout.take().expect("the command has a pipe");
+        Ok(Self {
+            process,
+            output: BufReader::new(output).lines(),
+        })
     }
 
-    /// Waits until its handlers serve or are rejected.
+    /// Waits until the shop serves, or until a node with files listens.
     pub(super) async fn addresses(&mut self) -> anyhow::Result<Addresses> {
-        let output = self.0.stdout.as_mut().expect("`start` has made a pipe");
-        match BufReader::new(output).lines().next_line().await {
-            Ok(Some(line)) => serde_json::from_str(&line).context("read the addresses of the temporary node"),
-            _ => bail!("the temporary node did not start ({})", self.0.wait().await?),
+        serde_json::from_str(&self.next_line().await?).context("read the addresses of the temporary node")
+    }
+
+    /// After [`Self::addresses`], waits until each file serves or is rejected.
+    pub(super) async fn wait_for_files(&mut self) -> anyhow::Result<()> {
+        self.next_line().await.map(drop)
+    }
+
+    async fn next_line(&mut self) -> anyhow::Result<String> {
+        match self.output.next_line().await {
+            Ok(Some(line)) => Ok(line),
+            _ => bail!(
+                "the temporary node did not start ({})",
+                self.process.wait().await?
+            ),
         }
     }
 
     /// Stops the node as Ctrl-C would, so that it deletes its data.
     pub(super) async fn stop(mut self) {
-        if let Some(pid) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+        if let Some(pid) = self.process.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
             // An error means that the process has already ended.
             let _ = kill_process(pid, Signal::TERM);
         }
         // After the timeout, dropping the process kills it.
-        let _ = tokio::time::timeout(STOP_TIMEOUT, self.0.wait()).await;
+        let _ = tokio::time::timeout(STOP_TIMEOUT, self.process.wait()).await;
     }
 }

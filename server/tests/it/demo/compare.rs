@@ -298,6 +298,21 @@ fn only_functions_of_the_whole_file_are_offered() {
 }
 
 #[test]
+fn path_for_files_without_http_is_answered_with_a_call() {
+    let workspace = Workspace::new();
+    UserModules::Functions.write(&workspace.work(), 1);
+
+    let arguments = "tax.wasm billing.wasm --target /";
+    let refused = finish(&mut compare(&workspace, arguments)).failed(1).stderr;
+    assert!(refused.contains("no file exports an HTTP handler"), "{refused}");
+    assert!(refused.contains("--call billing total"), "{refused}");
+    assert!(
+        !refused.contains("cleave deploy") && !refused.contains("[ingress]"),
+        "{refused}"
+    );
+}
+
+#[test]
 fn ctrl_c_leaves_no_process_and_no_file() {
     let workspace = Workspace::new();
     UserModules::Web.write(&workspace.work(), 1);

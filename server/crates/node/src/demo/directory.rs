@@ -12,7 +12,7 @@ use tempfile::Builder;
 
 use crate::data_lock::is_abandoned;
 
-const PREFIX: &str = "cleave-demo-";
+const PREFIX: &str = "cleave-temp-";
 /// Maximum time for retries of a deletion. A process that is about to exit can still create files.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(5);
 const DELETE_RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -86,19 +86,19 @@ fn delete(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Deletes temporary directories of this user's killed demos.
+/// Deletes temporary directories of this user's killed processes.
 fn delete_abandoned(parent: &Path, own: &Path) {
     let Ok(user) = fs::metadata(own).map(|metadata| metadata.uid()) else {
         return;
     };
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
-        let is_demo = entry
+        let is_temporary = entry
             .file_name()
             .as_encoded_bytes()
             .starts_with(PREFIX.as_bytes());
         // `DirEntry::metadata` does not follow links, so a link to a directory is skipped.
         let is_own = |metadata: fs::Metadata| metadata.is_dir() && metadata.uid() == user;
-        if is_demo && entry.metadata().is_ok_and(is_own) && is_abandoned(&entry.path()) {
+        if is_temporary && entry.metadata().is_ok_and(is_own) && is_abandoned(&entry.path()) {
             let _ = fs::remove_dir_all(entry.path());
         }
     }

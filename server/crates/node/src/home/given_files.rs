@@ -27,7 +27,7 @@ use crate::folder::{FileFingerprint, handler_name};
 use crate::handler_files::HandlerFiles;
 use crate::origin;
 use crate::screening::screen;
-use crate::temporary::{Addresses, end_with};
+use crate::temporary::{Addresses, end_with, print_loaded};
 
 /// Runs home until Ctrl-C. Fails if one of the files has no version that serves.
 pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<DataDirectory>) -> Result<()> {
@@ -78,8 +78,9 @@ pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<D
     };
     if args.stop_with_parent.is_some() {
         let serving = async {
-            join_all(files.iter().map(|file| home.wait_until_served(&file.name))).await;
             Addresses::print(home.addresses.ui, home.addresses.ingress);
+            join_all(files.iter().map(|file| home.wait_until_served(&file.name))).await;
+            print_loaded();
             std::future::pending().await
         };
         tokio::select! {

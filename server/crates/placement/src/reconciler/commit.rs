@@ -53,8 +53,8 @@ impl<F: NodeManager> Reconciler<F> {
             load_failures,
         });
         self.publish_routes().await;
-        // Each deployment applies the same placement again, and that of a side is not the operator's.
-        let is_new = previous.is_none_or(|previous| previous.generation != generation);
+        // Only changes are logged. Each deployment applies the same placement again, and that of a side is not the operator's.
+        let is_new = previous.is_some_and(|previous| previous.generation != generation);
         if is_new && transition.desired.side.is_none() {
             tracing::info!(generation, "placement {generation} is active");
         }
