@@ -43,8 +43,9 @@ pub struct Request {
 struct Repeat {
     /// The caller, and the called handler or database.
     ends: [HandlerName; 2],
+    /// The name that the database has in the findings of a prediction, such as `sqlite/shop`.
+    database: Option<String>,
     step: StepId,
-    is_statement: bool,
     /// True if it would be a part of the first one.
     is_batched: bool,
 }
@@ -176,17 +177,21 @@ impl Request {
             let (span, step) = (&rows[index].span, StepId::new(position));
             calls[index].iter_mut().for_each(|call| call.step = Some(step));
 
-            if let Some((callee, what)) = span.peer.as_ref().zip(Repeated::of_span(span))
-                && !made.insert((span.parent_id, &span.name, what))
+            let what = Repeated::of_span(span);
+            if let Some(callee) = &span.peer
+                && (what.is_some() || calls[index].is_some())
+                && !made.insert((span.parent_id, callee, &span.name, what))
             {
+                let party = spans[index].target.filter(|_| callee.as_database().is_some());
                 repeats.push(Repeat {
                     ends: [span.handler.clone(), callee.clone()],
+                    database: party.map(|party| names.text(party.name).to_owned()),
                     step,
-                    is_statement: callee.as_database().is_some(),
                     is_batched: false,
                 });
             }
         }
+
         let mut request = Self {
             trace: root.span.trace_id,
             name: root.span.name.to_string(),
@@ -229,16 +234,23 @@ impl Request {
             .map_or(Wait::Background, |step| self.steps[step.index()].links.wait)
     }
 
-    /// Returns the caller and the callee of each repeated call and statement.
+    /// Returns the caller and the callee of each repeated call and statement, also in the consumers of its messages.
     pub fn repeated_edges(&self) -> impl Iterator<Item = [&str; 2]> {
-        self.repeats.iter().map(Repeat::edge)
+        let parts = self.messages.iter().chain([self]);
+        parts.flat_map(|part| &part.repeats).map(Repeat::edge)
     }
 
-    /// Lets the repeated calls and statements of an edge become a part of the first one.
-    pub fn batch(&mut self, edge: [&str; 2]) {
-        for repeat in &mut self.repeats {
-            repeat.is_batched |= repeat.edge() == edge;
+    /// Lets the repeated calls and statements of an edge become a part of the first one. Returns false if there are none.
+    pub fn batch(&mut self, edge: [&str; 2]) -> bool {
+        let mut is_found = false;
+        for repeat in self.repeats.iter_mut().filter(|repeat| repeat.is_on(edge)) {
+            repeat.is_batched = true;
+            is_found = true;
         }
+        for message in &mut self.messages {
+            is_found |= message.batch(edge);
+        }
+        is_found
     }
 
     pub fn is_batched(&self, call: &Call) -> bool {
@@ -251,7 +263,7 @@ impl Request {
         let batched = self
             .repeats
             .iter()
-            .filter(|repeat| repeat.is_batched && repeat.is_statement);
+            .filter(|repeat| repeat.is_batched && repeat.is_statement());
         batched.map(|repeat| (repeat.step, &self.steps[repeat.step.index()]))
     }
 
@@ -316,6 +328,15 @@ impl Request {
 impl Repeat {
     fn edge(&self) -> [&str; 2] {
         self.ends.each_ref().map(HandlerName::as_str)
+    }
+
+    fn is_on(&self, [caller, callee]: [&str; 2]) -> bool {
+        let [own_caller, own_callee] = self.edge();
+        caller == own_caller && (callee == own_callee || Some(callee) == self.database.as_deref())
+    }
+
+    fn is_statement(&self) -> bool {
+        self.ends[1].as_database().is_some()
     }
 }
 

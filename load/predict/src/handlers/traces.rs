@@ -56,17 +56,20 @@ impl Stored {
 
     /// Batches the repeated calls or statements of an edge such as `store->pricing`. Fails if it has none.
     pub fn batch(&mut self, edge: &str) -> Result<(), InvalidInput> {
-        let repeated: BTreeSet<[&str; 2]> = self.requests.iter().flat_map(Request::repeated_edges).collect();
-        let Some(ends) = edge_ends(edge).filter(|ends| repeated.contains(ends)) else {
-            let known = list(repeated.iter().map(|ends| ends.join("->")));
-            return Err(invalid!(
-                "the stored requests have no repeated call `{edge}`; they have {}",
-                if known.is_empty() { "none" } else { known.as_str() }
-            ));
-        };
+        let mut is_found = false;
+        for request in &mut self.requests {
+            is_found |= edge_ends(edge).is_some_and(|ends| request.batch(ends));
+        }
+        if is_found {
+            return Ok(());
+        }
 
-        self.requests.iter_mut().for_each(|request| request.batch(ends));
-        Ok(())
+        let repeated: BTreeSet<[&str; 2]> = self.requests.iter().flat_map(Request::repeated_edges).collect();
+        let known = list(repeated.iter().map(|ends| ends.join("->")));
+        Err(invalid!(
+            "the stored requests have no repeated call `{edge}`; they have {}",
+            if known.is_empty() { "none" } else { known.as_str() }
+        ))
     }
 }
 

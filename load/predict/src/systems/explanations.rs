@@ -143,10 +143,13 @@ fn batch_option(prediction: &Prediction, CallLoop { caller, callee, .. }: &CallL
         .batch
         .iter()
         .any(|batched| edge_name(batched) == edge_name(&edge));
-    let is_in_process = |edge: &PricedEdge| {
-        edge.kind == PricedEdgeKind::Module
-            && !edge.changed
-            && [&edge.caller, &edge.callee] == [caller, callee]
+    let has_no_cost = |edge: &PricedEdge| {
+        let is_free = match edge.kind {
+            PricedEdgeKind::Module => !edge.changed,
+            PricedEdgeKind::Address | PricedEdgeKind::Message => true,
+            _ => false,
+        };
+        is_free && [&edge.caller, &edge.callee] == [caller, callee]
     };
     // `cleave record` does not have the option.
     let command = match (&prediction.recording, &prediction.request.split[..]) {
@@ -157,7 +160,7 @@ fn batch_option(prediction: &Prediction, CallLoop { caller, callee, .. }: &CallL
             shell_word(&split.join(","))
         ),
     };
-    (!is_batched && !prediction.edges.iter().any(is_in_process))
+    (!is_batched && !prediction.edges.iter().any(has_no_cost))
         .then(|| format!("{command}--batch {}", shell_word(&edge)))
 }
 

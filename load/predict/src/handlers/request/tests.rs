@@ -266,14 +266,23 @@ fn batch_saves_only_the_statements_that_repeat_one_of_the_same_call() {
         let mut statement = row(id, Some(1), ("frontend", SpanKind::Client), time);
         statement.span.peer = Some("db:shop".parse().unwrap());
         statement.span.transport = Some(Transport::External);
-        statement.span.attributes = vec![(DB_QUERY_TEXT.into(), Value::Text(text.into()))];
+        statement.span.attributes = [
+            (DB_QUERY_TEXT, text),
+            ("db.system.name", "sqlite"),
+            ("db.namespace", "shop"),
+        ]
+        .map(|(key, value)| (key.into(), Value::Text(value.into())))
+        .into();
         statement.depth = 1;
         trace.spans.push(statement);
     }
     let mut request = Request::all_of(&trace).remove(0).unwrap();
 
-    request.batch(["cart", "db:shop"]);
+    assert!(!request.batch(["cart", "db:shop"]));
     assert_eq!(request.replay(1.0, &[]).request_ns, 1_000);
-    request.batch(["frontend", "db:shop"]);
-    assert_eq!(request.replay(1.0, &[]).request_ns, 1_000 - 70 - 80);
+    for database in ["db:shop", "sqlite/shop"] {
+        let mut request = request.clone();
+        assert!(request.batch(["frontend", database]));
+        assert_eq!(request.replay(1.0, &[]).request_ns, 1_000 - 70 - 80);
+    }
 }
