@@ -1,8 +1,10 @@
 //! Measures what a split protects from: on each side, one handler after the other is killed, slowed down or overloaded.
+//! Then each process of a split is made busy.
 //!
 //! Each side first runs a block without a fault, so requests that fail anyway are not blamed on one. The sides then suffer
 //! their faults at the same time, unless they would compete for the machine. No fault reaches the operator's handlers.
 
+mod busy;
 mod impact;
 mod injection;
 mod planning;
@@ -27,7 +29,8 @@ use crate::experiments::run::{Options, check_thresholds, mark_stopped};
 use crate::node::api::Api;
 use crate::node::lease::Lease;
 use crate::node::sides::Sides;
-use crate::reports::faults::{FaultKind, FaultReport, Impact};
+use crate::reports::faults::{Busy, FaultKind, FaultReport, Impact};
+use crate::reports::focus::Focus;
 use crate::reports::plan::{FaultPlan, Measurement, RunPlan};
 use crate::reports::report::{PlacementResult, Report};
 
@@ -36,13 +39,12 @@ const STOPPED: &str = "stopped before the end of the first fault";
 /// Runs all faults on all sides. The placements of the report are the blocks without a fault. After a stop, it has the
 /// faults so far.
 pub async fn run(options: &Options, plan: &FaultPlan, lease: &Lease) -> anyhow::Result<Report> {
-    measure(options, plan, lease, false).await
+    measure(options, plan, lease, None).await
 }
 
 /// Adds to the report of a comparison what its sides bring, which still run. Its costs stay valid whatever happens here.
 pub async fn add_to(report: &mut Report, options: &Options, plan: FaultPlan, lease: &Lease) {
-    let has_no_failures = report.placements.iter().all(|side| side.errors == 0);
-    match measure(options, &plan, lease, has_no_failures).await {
+    match measure(options, &plan, lease, Some(report)).await {
         Ok(benefits) => {
             report.resilience = benefits.resilience;
             report.notes.extend(benefits.notes);
@@ -68,12 +70,12 @@ pub async fn add_to(report: &mut Report, options: &Options, plan: FaultPlan, lea
     }
 }
 
-/// If the sides are known to have no failures of their own, a short block without a fault is enough.
+/// If their `costs` show that the sides have no failures of their own, a short block without a fault is enough.
 async fn measure(
     options: &Options,
     plan: &FaultPlan,
     lease: &Lease,
-    has_no_failures: bool,
+    costs: Option<&Report>,
 ) -> anyhow::Result<Report> {
     plan.check()?;
     Api::new(&options.server).serving_handlers(&plan.handlers).await?;
@@ -97,10 +99,12 @@ async fn measure(
         has_room_for_all: true,
         calls_per_s: BTreeMap::new(),
         impacts: Mutex::new(vec![Vec::new(); plan.sides.len()]),
+        busy: Mutex::default(),
     };
+    let has_no_failures = costs.is_some_and(|costs| costs.placements.iter().all(|side| side.errors == 0));
     run.measure_without_fault(has_no_failures).await?;
 
-    match run.inject_all().await {
+    match run.measure_all(costs.and_then(Report::focus)).await {
         Err(error) if run.has_result() => run
             .driver
             .notes
@@ -124,6 +128,7 @@ struct Run<'p> {
     calls_per_s: BTreeMap<HandlerName, f64>,
     /// The results of each side so far.
     impacts: Mutex<Vec<Vec<Impact>>>,
+    busy: Mutex<Vec<Busy>>,
 }
 
 impl Run<'_> {
@@ -195,6 +200,14 @@ impl Run<'_> {
     }
 
     /// Returns early if the run is stopped.
+    async fn measure_all(&self, focus: Option<&Focus>) -> anyhow::Result<()> {
+        self.inject_all().await?;
+        if self.plan.kinds.contains(&FaultKind::Busy) {
+            Box::pin(self.make_all_busy(focus)).await?;
+        }
+        Ok(())
+    }
+
     async fn inject_all(&self) -> anyhow::Result<()> {
         let mut at_once = Vec::new();
         let mut alone = Vec::new();
@@ -210,7 +223,9 @@ impl Run<'_> {
 
         let lengths = || at_once.iter().map(Vec::len);
         let count = lengths().sum::<usize>() + alone.len();
-        self.announce(count, lengths().max().unwrap_or_default() + alone.len());
+        if count > 0 {
+            self.announce(count, lengths().max().unwrap_or_default() + alone.len());
+        }
 
         let sides = at_once
             .iter()
@@ -258,7 +273,7 @@ impl Run<'_> {
 
     /// The other sides are judged against the first.
     fn has_result(&self) -> bool {
-        !self.impacts.lock()[0].is_empty()
+        !self.impacts.lock()[0].is_empty() || !self.busy.lock().is_empty()
     }
 
     fn announce(&self, faults: usize, in_sequence: usize) {
@@ -280,6 +295,7 @@ impl Run<'_> {
                 let is_hit = |other: &&HandlerName| match kind {
                     FaultKind::Killed => placement.process_of(other) == placement.process_of(handler),
                     FaultKind::Slow | FaultKind::Overloaded => *other == handler,
+                    FaultKind::Busy => false,
                 };
                 let handlers: Vec<HandlerName> = self.calls_per_s.keys().filter(is_hit).cloned().collect();
                 if handlers.first() == Some(handler) {
@@ -315,6 +331,7 @@ impl Run<'_> {
                 fault_seconds: self.plan.fault_time().as_secs_f64(),
                 patience_seconds: patience.as_secs_f64(),
                 impacts: impacts.flatten().collect(),
+                busy: self.busy.into_inner(),
             }),
             ..self.driver.report(plan, &totals)
         };

@@ -11,7 +11,7 @@ use crate::node::lease::{Lease, header_value};
 use crate::node::side::{Side, requested_placement};
 
 /// Stands for the token of a side that has not started. The node refuses it, so no request reaches the operator's handlers.
-const NO_TOKEN: HeaderValue = HeaderValue::from_static("none");
+pub(crate) const NO_TOKEN: HeaderValue = HeaderValue::from_static("none");
 
 /// Starts and changes sides, which are named by their index.
 pub struct Sides<'l> {

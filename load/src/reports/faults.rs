@@ -1,5 +1,6 @@
 //! `FaultReport`: the part of a report that says how each side stands a failing handler.
 
+mod busy;
 pub(super) mod description;
 
 use std::collections::BTreeSet;
@@ -7,6 +8,8 @@ use std::collections::BTreeSet;
 use cleave_common::statistics::{MARGIN, Verdict};
 use cleave_protocol::HandlerName;
 use serde::{Deserialize, Serialize};
+
+pub use self::busy::{Busy, BusyOutcome, BusySide};
 
 /// Judges the difference of two shares of requests, which has this standard error. `Longer` is the larger share.
 pub(crate) fn judge_shares(difference: f64, error: f64) -> Verdict {
@@ -29,6 +32,9 @@ pub struct FaultReport {
     /// Effect of each fault, by side, and then in the order of injection.
     #[serde(rename = "faults")]
     pub impacts: Vec<Impact>,
+    /// The result for each process of a split that was made busy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub busy: Vec<Busy>,
 }
 
 impl FaultReport {
@@ -54,12 +60,20 @@ pub enum FaultKind {
     Slow,
     /// Its calls need more CPU time than its process gets.
     Overloaded,
+    /// The operations that need it rise until it uses all its cores. The result is the latency of the others.
+    Busy,
+}
+
+impl FaultKind {
+    /// The kinds whose result is the share of the requests that succeed.
+    pub const FAILURES: [Self; 3] = [Self::Killed, Self::Slow, Self::Overloaded];
 }
 
 cleave_protocol::enum_names!(FaultKind {
     Killed => "killed",
     Slow => "slow",
     Overloaded => "overloaded",
+    Busy => "busy",
 });
 
 /// Effect of one fault.

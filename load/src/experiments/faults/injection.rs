@@ -130,6 +130,8 @@ impl Run<'_> {
             FaultKind::Slow => {
                 fault.delay_ms = (self.plan.patience_ns / 1_000_000 * 2).clamp(1, DELAY_MS_MAX)
             }
+            // It is made by the load alone.
+            FaultKind::Busy => return overlay,
             FaultKind::Overloaded => {
                 // A process has at least two threads, and gives long calls all but one.
                 let cores = self.driver.machine.cores.max(2) as f64;

@@ -154,7 +154,7 @@ impl Experiment {
             sides: sides.to_vec(),
             rate_per_s,
             handlers: choice.handlers.clone(),
-            kinds: choice.kinds_or(&FaultKind::ALL),
+            kinds: choice.kinds_or(&FaultKind::FAILURES),
             fault_ns: self
                 .load
                 .duration_ns
@@ -179,10 +179,12 @@ impl FaultChoice {
         let rate_per_s = costs.rate_per_s.min(faults::RATE_MAX);
         let patience_ns = FaultPlan::usual_patience_ns(Some(costs));
         let fault_ns = FaultPlan::usual_fault_ns(&setting.options.scenario, rate_per_s, handlers.len() == 1);
+        let mut usual = vec![FaultKind::Killed, FaultKind::Slow];
+        usual.extend((!split.is_empty()).then_some(FaultKind::Busy));
         FaultPlan {
             sides: setting.sides.clone(),
             rate_per_s,
-            kinds: self.kinds_or(&[FaultKind::Killed, FaultKind::Slow]),
+            kinds: self.kinds_or(&usual),
             // A slow request must fit into the fault, because it may call the handler only at its end.
             fault_ns: fault_ns.max(patience_ns),
             patience_ns,

@@ -7,10 +7,12 @@ use cleave_protocol::HandlerName;
 use cleave_report::document::{Cell, Section, Table, Tone};
 use cleave_report::format;
 
-use super::{FaultKind, FaultReport, Impact, Recovery, judge_shares};
+use super::{Busy, BusyOutcome, FaultKind, FaultReport, Impact, Recovery, judge_shares};
 
 /// Most names of operations in a cell.
 const NAMES_MAX: usize = 2;
+/// Most results of busy handlers that fit on one screen.
+const BUSY_MAX: usize = 2;
 const ISOLATION: &str = "Cleave's monolith already isolates traps, endless loops, leaks and deployments; an ordinary monolith does not.";
 
 /// One kind of fault on all sides. It covers only handlers that had it on each side, which a stopped run can lack.
@@ -52,47 +54,115 @@ impl FaultReport {
                 format::list(&Vec::from_iter(shares))
             )
         };
-        self.rows().into_iter().map(sentence).collect()
+        let busy = self.busy.iter().map(Busy::sentence_with_price);
+        self.rows().into_iter().map(sentence).chain(busy).collect()
+    }
+
+    /// Says in two short sentences what the only split brings while its handlers are busy or slow.
+    pub fn brief(&self) -> String {
+        let busy = self.busy.first().map(Busy::sentence);
+        let slow = self.rows().into_iter().find(|row| row.kind == FaultKind::Slow);
+        let slow = slow.and_then(|row| {
+            let [base, split] = row.results.as_slice() else {
+                return None;
+            };
+            let [before, after] = [base, split].map(|result| result.success_share);
+            let [before, after] = [before?, after?].map(|share| percent(Some(share)));
+            let other = if before == after {
+                "on both sides".to_owned()
+            } else {
+                format!("instead of {before}")
+            };
+            Some(format!("While {}, {after} succeed {other}.", row.condition()))
+        });
+        Vec::from_iter(busy.into_iter().chain(slow)).join(" ")
     }
 
     /// Says what the other sides bring. Each is compared with the first one that has its setting of the policies, so
     /// that a split gets no credit for these, or else with the very first.
     pub(in crate::reports) fn verdict(&self) -> String {
-        let rows = self.rows();
-        let sides = self.sides();
-        let policies = |side: &str| self.impacts.iter().find(|impact| impact.side == side)?.policies;
-        let verdicts = sides.iter().enumerate().skip(1).map(|(side, name)| {
-            let base = sides[..side]
-                .iter()
-                .position(|other| policies(other) == policies(name))
-                .unwrap_or(0);
-            let when = |gain: Gain| {
-                let meant = Vec::from_iter(rows.iter().filter(|row| row.gain(base, side) == gain));
-                let kinds = Vec::from_iter(meant.iter().map(|row| row.kind.as_str()));
-                Some(format!(
-                    "while {} is {}",
-                    meant.first()?.subject(),
-                    kinds.join(" or ")
-                ))
-            };
+        let mut splits = Vec::from_iter(self.sides().into_iter().skip(1));
+        for busy in &self.busy {
+            if !splits.contains(&busy.side.as_str()) {
+                splits.push(&busy.side);
+            }
+        }
 
-            let result = match [Gain::More, Gain::Fewer, Gain::None].map(when) {
-                [Some(more), None, _] => format!("more requests succeed {more}"),
-                [Some(more), Some(fewer), _] => format!("more requests succeed {more}, but fewer {fewer}"),
-                [None, Some(fewer), _] => format!("nothing; fewer requests succeed {fewer}"),
-                [None, None, Some(measured)] => format!("nothing {measured}"),
-                [None, None, None] => "not known; the faults need more time, requests or users".to_owned(),
-            };
-            format!("What {name} brings: {result}.")
-        });
+        let verdicts = splits
+            .into_iter()
+            .map(|name| format!("What {name} brings: {}.", self.benefits(name)));
         let text = verdicts.reduce(|first, next| format!("{first} {next}"));
         text.unwrap_or_else(|| {
             "What a split brings is not known: the run ended before the split had a fault.".to_owned()
         })
     }
 
+    fn benefits(&self, side: &str) -> String {
+        let [more, fewer, same] =
+            [Gain::More, Gain::Fewer, Gain::None].map(|gain| self.failures_with(side, gain));
+        let [faster, slower, equal] = [BusyOutcome::Protected, BusyOutcome::Harmed, BusyOutcome::Same]
+            .map(|outcome| self.busy_with(side, outcome));
+        let clauses = |parts: [(&str, Option<String>); 2]| {
+            let clauses = parts
+                .into_iter()
+                .filter_map(|(effect, when)| Some(format!("{effect} {}", when?)));
+            clauses.reduce(|first, next| format!("{first}, and {next}"))
+        };
+
+        let fewer_text = if more.is_some() { "fewer" } else { "fewer requests succeed" };
+        let gains = clauses([("more requests succeed", more), ("the others are faster", faster)]);
+        let losses = clauses([(fewer_text, fewer), ("the others are slower", slower)]);
+        match (gains, losses, same.or(equal)) {
+            (Some(gains), None, _) => gains,
+            (Some(gains), Some(losses), _) => format!("{gains}, but {losses}"),
+            (None, Some(losses), _) => format!("nothing; {losses}"),
+            (None, None, Some(measured)) => format!("nothing {measured}"),
+            (None, None, None) if self.impacts.is_empty() => "nothing that this run could show".to_owned(),
+            (None, None, None) => "not known; the faults need more time, requests or users".to_owned(),
+        }
+    }
+
+    /// Names the faults during which a side has this gain: `while ad is killed or slow`.
+    fn failures_with(&self, name: &str, gain: Gain) -> Option<String> {
+        let sides = self.sides();
+        let side = sides.iter().position(|side| *side == name)?;
+        let policies = |side: &str| self.impacts.iter().find(|impact| impact.side == side)?.policies;
+        let base = sides[..side]
+            .iter()
+            .position(|other| policies(other) == policies(name))
+            .unwrap_or(0);
+
+        let meant = Vec::from_iter(self.rows().into_iter().filter(|row| row.gain(base, side) == gain));
+        let kinds = Vec::from_iter(meant.iter().map(|row| row.kind.as_str()));
+        Some(format!(
+            "while {} is {}",
+            meant.first()?.subject(),
+            kinds.join(" or ")
+        ))
+    }
+
+    /// Names the busy handlers with which a side has this outcome: `while ad or cart is busy`.
+    fn busy_with(&self, side: &str, outcome: BusyOutcome) -> Option<String> {
+        let meant = self
+            .busy
+            .iter()
+            .filter(|busy| busy.side == side && busy.outcome == outcome);
+        let subjects = meant
+            .map(Busy::subject)
+            .reduce(|first, next| format!("{first} or {next}"))?;
+        Some(format!("while {subjects} is busy"))
+    }
+
     /// Returns the verdict with its figures.
     pub(in crate::reports) fn conclusion(&self) -> Section {
+        let verdict = self.verdict();
+        let heading = verdict.trim_end_matches('.');
+        let busy = self.busy.iter().filter(|_| self.busy.len() <= BUSY_MAX);
+        let busy = Vec::from_iter(busy.map(Busy::sentence_with_price));
+        if self.impacts.is_empty() {
+            return Section::with_paragraphs(heading, busy);
+        }
+
         let mut table = self.table(
             ("succeeding while", "The fault. For several handlers, the mean share and the longest recovery."),
             "The share of the requests that succeed during the fault, of those that do without it. Then the time from \
@@ -105,19 +175,33 @@ impl FaultReport {
             });
             table.row([Cell::from(row.condition())].into_iter().chain(cells));
         }
-        Section::with_table(self.verdict().trim_end_matches('.'), table).introduced_by([ISOLATION])
+        Section::with_table(heading, table).introduced_by(busy.into_iter().chain([ISOLATION.to_owned()]))
     }
 
     /// Returns a table for each kind of fault, with one row per handler.
     pub(in crate::reports) fn sections(&self) -> Vec<Section> {
         let kinds = BTreeSet::from_iter(self.impacts.iter().map(|impact| impact.fault));
-        kinds.into_iter().map(|kind| self.section(kind)).collect()
+        let mut sections = Vec::from_iter(kinds.into_iter().map(|kind| self.section(kind)));
+        if self.busy.len() > BUSY_MAX {
+            let sentences = self.busy.iter().map(Busy::sentence_with_price).collect();
+            sections.push(Section::with_paragraphs(
+                "The other operations while a handler is busy",
+                sentences,
+            ));
+        }
+        sections.extend(self.busy.iter().filter_map(Busy::section));
+        sections
     }
 
     /// Describes in a few words how the faults were measured.
     pub(in crate::reports) fn details(&self) -> String {
         let [fault, patience] = [self.fault_seconds, self.patience_seconds].map(seconds);
-        format!("faults of {fault} · visitors give up after {patience}")
+        let faults = if self.impacts.is_empty() {
+            String::new()
+        } else {
+            format!("faults of {fault} · ")
+        };
+        format!("{faults}visitors give up after {patience}")
     }
 
     fn section(&self, kind: FaultKind) -> Section {
@@ -144,7 +228,7 @@ impl FaultReport {
                 "The process of the handler is down, with all handlers in it. Of replicas, one is down."
             }
             FaultKind::Slow => "Each call of the handler takes longer than visitors wait.",
-            FaultKind::Overloaded => {
+            FaultKind::Overloaded | FaultKind::Busy => {
                 "The calls of the handler need all cores. A process gives such calls all but one."
             }
         };
@@ -186,7 +270,7 @@ impl FaultReport {
                 results,
             })
         };
-        FaultKind::ALL.into_iter().filter_map(row).collect()
+        FaultKind::FAILURES.into_iter().filter_map(row).collect()
     }
 
     fn sides(&self) -> Vec<&str> {
@@ -317,6 +401,43 @@ mod tests {
             ]);
             assert_eq!(report.verdict(), format!("What apart brings: {expected}."));
         }
+    }
+
+    #[test]
+    fn busy_handler_is_part_of_the_verdict() {
+        let mut report = report(&[
+            ("together", FaultKind::Slow, "ad", 0.5),
+            ("apart", FaultKind::Slow, "ad", 0.5),
+        ]);
+        for (outcome, expected) in [
+            (BusyOutcome::Protected, "the others are faster while ad is busy"),
+            (
+                BusyOutcome::Harmed,
+                "nothing; the others are slower while ad is busy",
+            ),
+            (BusyOutcome::TooFewCores, "nothing while ad is slow"),
+        ] {
+            report.busy = vec![Busy {
+                handlers: vec!["ad".parse().unwrap()],
+                side: "apart".to_owned(),
+                outcome,
+                ..Busy::default()
+            }];
+            assert_eq!(report.verdict(), format!("What apart brings: {expected}."));
+        }
+        assert_eq!(
+            report.brief(),
+            "What a busy ad does to the others is not known: the machine has too few cores. While ad is slow, 50 % \
+             succeed on both sides."
+        );
+
+        report.impacts.clear();
+        let conclusion = report.conclusion();
+        assert_eq!(
+            conclusion.heading,
+            "What apart brings: nothing that this run could show"
+        );
+        assert_eq!(conclusion.paragraphs, [report.busy[0].sentence()]);
     }
 
     #[test]

@@ -201,9 +201,10 @@ pub struct LoadArgs {
 
     /// Show which requests still succeed while a handler fails.
     ///
-    /// With --split or --compare, handlers are killed and slowed down after the costs are measured. Otherwise each is
-    /// killed, slowed down and overloaded, together and apart, and --duration is the length of a fault [default: 2s, or
-    /// more at a low rate]. `--faults=killed` selects one kind
+    /// With --split or --compare, handlers are killed and slowed down after the costs are measured. Those of --split are
+    /// also made busy, which shows the latency of the other operations. Otherwise each is killed, slowed down and
+    /// overloaded, together and apart, and --duration is the length of a fault [default: 2s, or more at a low rate].
+    /// `--faults=busy` selects one kind
     #[arg(
         long,
         value_name = "KIND,…",

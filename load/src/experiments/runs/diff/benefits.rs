@@ -8,7 +8,7 @@ use crate::reports::report::Report;
 
 /// Returns the metrics that both runs have for a side.
 pub(super) fn metrics(earlier: &Report, run: &Report, side: &str) -> Vec<MetricDiff> {
-    let of_faults = FaultKind::ALL
+    let of_faults = FaultKind::FAILURES
         .map(|kind| failures(earlier.resilience.as_ref()?, run.resilience.as_ref()?, side, kind));
     let of_replicas = [Metric::Throughput, Metric::Memory].map(|metric| {
         let value = |report: &Report| {
@@ -52,6 +52,7 @@ fn failures(earlier: &FaultReport, run: &FaultReport, side: &str, kind: FaultKin
         FaultKind::Killed => Metric::FailedWhileKilled,
         FaultKind::Slow => Metric::FailedWhileSlow,
         FaultKind::Overloaded => Metric::FailedWhileOverloaded,
+        FaultKind::Busy => return None,
     };
     (!now.is_empty()).then(|| MetricDiff {
         metric,

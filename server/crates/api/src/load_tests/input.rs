@@ -149,7 +149,7 @@ fn kind(request: &LoadTestRequest, options: &mut MoreOptions) -> Result<Kind, In
 }
 
 fn faults(options: &mut MoreOptions) -> Result<Option<FaultChoice>, InvalidInput> {
-    let kind = |name: &str| FaultKind::parse(name).ok_or("use killed, slow or overloaded");
+    let kind = |name: &str| FaultKind::parse(name).ok_or("use killed, slow, busy or overloaded");
     let Some(kinds) = options.list("faults", kind)? else {
         return Ok(None);
     };

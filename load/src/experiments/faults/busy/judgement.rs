@@ -1,0 +1,203 @@
+//! Decides from the blocks whether handlers were busy, and what a split does for the other operations then. Pure.
+
+use cleave_common::statistics::{Difference, Test, Verdict, percentile};
+use cleave_os::MachineTime;
+
+use crate::reports::faults::{Busy, BusyOutcome, BusySide};
+
+/// Share of their cores from which handlers count as busy, and a machine as full.
+const BUSY_SHARE: f64 = 0.75;
+/// A request to a side passes the home node twice, and one that the ingress answers passes it once.
+const OUTSIDE_FACTOR: u64 = 2;
+
+/// What one side has done in one round.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Block {
+    /// The time of each of the other operations.
+    pub(super) others_ns: Vec<u64>,
+    pub(super) others_failed: u64,
+    /// The time of each request that the ingress has answered itself.
+    pub(super) outside_ns: Vec<u64>,
+    /// Number of busy operations that succeeded, and the time until the last one ended.
+    pub(super) busy_succeeded: u64,
+    pub(super) busy_seconds: f64,
+    pub(super) usage: Usage,
+}
+
+/// CPU time during a block.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Usage {
+    pub(super) seconds: f64,
+    /// That of the processes with the busy handlers, and of the other processes of the side.
+    pub(super) own_cpu_seconds: f64,
+    pub(super) rest_cpu_seconds: f64,
+    /// Known only on the machine of the node.
+    pub(super) machine: Option<MachineTime>,
+}
+
+/// Writes the CPU use in these blocks of the split into the result. Returns the reason if its handlers were not busy.
+pub(super) fn check_saturation(busy: &mut Busy, blocks: &[Block]) -> Option<BusyOutcome> {
+    let sum = |figure: fn(&Usage) -> f64| blocks.iter().map(|block| figure(&block.usage)).sum::<f64>();
+    let share = |cpu_seconds: f64, cores: u32| cpu_seconds / sum(|usage| usage.seconds) / f64::from(cores);
+    let own = share(sum(|usage| usage.own_cpu_seconds), busy.own_cores);
+    let rest = share(sum(|usage| usage.rest_cpu_seconds), busy.cores - busy.own_cores);
+    busy.cpu_use = Some(own.min(1.0));
+    if own >= BUSY_SHARE {
+        return None;
+    }
+
+    // If they need more than the rest of their side, then processes outside of it have taken their cores.
+    let machine = MachineTime::busy_share(blocks.iter().filter_map(|block| block.usage.machine));
+    let lacks_cores = own > rest && machine.is_some_and(|share| share >= BUSY_SHARE);
+    Some(if lacks_cores { BusyOutcome::TooFewCores } else { BusyOutcome::TooLittleCpu })
+}
+
+/// Writes the figures of the base and the split into the result, and judges them. Each round is one observation.
+pub(super) fn judge(busy: &mut Busy, names: [&str; 2], blocks: &[Vec<Block>; 2]) -> BusyOutcome {
+    let [base, split] = [0, 1].map(|side| totals(names[side], &blocks[side]));
+    let of_block = |block: &Block| p95(block.others_ns.clone()) as f64;
+    let rounds = blocks[0].iter().map(of_block).zip(blocks[1].iter().map(of_block));
+    let verdict = Difference::of_rounds(&Vec::from_iter(rounds), Test::new(1)).verdict;
+
+    let outcome = match verdict {
+        Verdict::Shorter => confirm(BusyOutcome::Protected, &split, &base),
+        Verdict::Longer => confirm(BusyOutcome::Harmed, &base, &split),
+        Verdict::Same => BusyOutcome::Same,
+        Verdict::Undecided => BusyOutcome::Undecided,
+    };
+    busy.sides = vec![base, split];
+    outcome
+}
+
+/// Keeps the verdict of the rounds if the totals agree, and waits outside of the sides cannot explain it.
+fn confirm(outcome: BusyOutcome, faster: &BusySide, slower: &BusySide) -> BusyOutcome {
+    let outside_ns = slower.outside_p95_ns.saturating_sub(faster.outside_p95_ns);
+    match slower.p95_ns.saturating_sub(faster.p95_ns) {
+        0 => BusyOutcome::Undecided,
+        difference_ns if difference_ns <= OUTSIDE_FACTOR * outside_ns => BusyOutcome::TooFewCores,
+        _ => outcome,
+    }
+}
+
+fn totals(name: &str, blocks: &[Block]) -> BusySide {
+    let all = |times: fn(&Block) -> &Vec<u64>| Vec::from_iter(blocks.iter().flat_map(times).copied());
+    let others = all(|block| &block.others_ns);
+    let succeeded: u64 = blocks.iter().map(|block| block.busy_succeeded).sum();
+    let seconds: f64 = blocks.iter().map(|block| block.busy_seconds).sum();
+    BusySide {
+        name: name.to_owned(),
+        operations: others.len() as u64,
+        failed: blocks.iter().map(|block| block.others_failed).sum(),
+        p95_ns: p95(others),
+        outside_p95_ns: p95(all(|block| &block.outside_ns)),
+        busy_per_s: succeeded as f64 / seconds,
+    }
+}
+
+fn p95(mut times: Vec<u64>) -> u64 {
+    percentile(&mut times, 950)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: u64 = 1_000_000;
+
+    /// Returns blocks whose operations take from 1 to 20 times a unit, so that their p95 is 19 units.
+    fn side(units_ms: [u64; 6], outside_ms: u64) -> Vec<Block> {
+        let block = |unit_ms| Block {
+            others_ns: (1..=20).map(|count| count * unit_ms * MS).collect(),
+            outside_ns: vec![outside_ms * MS; 20],
+            busy_succeeded: 30,
+            busy_seconds: 0.5,
+            ..Block::default()
+        };
+        units_ms.map(block).into()
+    }
+
+    fn outcome(base: Vec<Block>, split: Vec<Block>) -> BusyOutcome {
+        judge(&mut Busy::default(), ["a", "b"], &[base, split])
+    }
+
+    #[test]
+    fn figures_are_those_of_all_rounds() {
+        let mut busy = Busy {
+            handlers: ["ad", "cart"].map(|name| name.parse().unwrap()).into(),
+            ..Busy::default()
+        };
+        busy.outcome = judge(&mut busy, ["a", "b"], &[side([10; 6], 2), side([1; 6], 1)]);
+
+        let expected = BusySide {
+            name: "a".to_owned(),
+            p95_ns: 190 * MS,
+            operations: 120,
+            failed: 0,
+            outside_p95_ns: 2 * MS,
+            busy_per_s: 60.0,
+        };
+        assert_eq!(busy.sides[0], expected);
+        assert_eq!(
+            busy.sentence(),
+            "While ad+cart is busy, the others' p95 falls from 190 ms to 19.0 ms in b."
+        );
+    }
+
+    #[test]
+    fn verdict_needs_rounds_that_agree() {
+        let steady = || side([4; 6], 1);
+        assert_eq!(
+            outcome(side([9, 12, 8, 20, 9, 10], 1), steady()),
+            BusyOutcome::Protected
+        );
+        assert_eq!(
+            outcome(steady(), side([9, 12, 8, 20, 9, 10], 1)),
+            BusyOutcome::Harmed
+        );
+        assert_eq!(outcome(steady(), steady()), BusyOutcome::Same);
+        // Two stalls raise the p95 of the whole side.
+        assert_eq!(
+            outcome(side([4, 3, 90, 4, 3, 70], 1), steady()),
+            BusyOutcome::Undecided
+        );
+    }
+
+    #[test]
+    fn split_gets_no_credit_for_waits_of_the_generator_and_the_home_node() {
+        // The p95 differs by 19 ms.
+        assert_eq!(outcome(side([2; 6], 10), side([1; 6], 1)), BusyOutcome::Protected);
+        assert_eq!(
+            outcome(side([2; 6], 11), side([1; 6], 1)),
+            BusyOutcome::TooFewCores
+        );
+    }
+
+    #[test]
+    fn handlers_that_leave_their_cores_idle_are_not_busy() {
+        let check = |own_cpu_seconds, rest_cpu_seconds, busy_seconds| {
+            let mut busy = Busy {
+                cores: 5,
+                own_cores: 2,
+                ..Busy::default()
+            };
+            let usage = Usage {
+                seconds: 2.0,
+                own_cpu_seconds,
+                rest_cpu_seconds,
+                machine: Some(MachineTime {
+                    busy_seconds,
+                    total_seconds: 10.0,
+                }),
+            };
+            let block = Block {
+                usage,
+                ..Block::default()
+            };
+            (check_saturation(&mut busy, &[block]), busy.cpu_use.unwrap())
+        };
+        assert_eq!(check(3.5, 1.0, 10.0), (None, 0.875));
+        assert_eq!(check(1.0, 6.0, 10.0), (Some(BusyOutcome::TooLittleCpu), 0.25));
+        assert_eq!(check(1.0, 0.5, 2.0), (Some(BusyOutcome::TooLittleCpu), 0.25));
+        assert_eq!(check(2.0, 0.5, 10.0), (Some(BusyOutcome::TooFewCores), 0.5));
+    }
+}
