@@ -7,7 +7,8 @@ use cleave_protocol::api::endpoints;
 use cleave_protocol::api::experiments::Side;
 use serde_json::json;
 
-use super::TestLease;
+use super::figures::{SCENARIO, measure};
+use super::{TestLease, run};
 use crate::support::Home;
 
 /// Returns the different lists of cores that the threads of a process may use.
@@ -66,4 +67,37 @@ fn side_divides_the_cores_of_the_node_among_all_its_threads_also_after_a_restart
     assert_eq!(division(&lease.set_overlay(&divided)), [own, rest]);
 
     assert_eq!(division(&lease.set_overlay(&free)), [all.clone(), all]);
+}
+
+#[test]
+#[ignore = "needs quiet"]
+fn busy_cut_fills_its_cores_while_the_other_operations_keep_their_rate() {
+    const CALLS_PER_CORE_SECOND: f64 = 25.0;
+    let home = Home::shop().start();
+    run(&home, "fault set cart --cpu 40ms --for 10m").ok();
+    let arguments = "--split cart+ad --faults=busy --rate 20 --duration 1s";
+    let (report, screen) = measure(&home, &SCENARIO.replace("weight = 7", "weight = 57"), arguments);
+
+    let busy = &report["resilience"]["busy"][0];
+    assert_eq!(busy["handlers"], json!(["ad", "cart"]), "{screen}");
+    let Some(sides) = busy["sides"].as_array().filter(|sides| !sides.is_empty()) else {
+        // Other programs can take the cores, even while no other test runs.
+        return assert_ne!(busy["outcome"], "undecided", "{busy:#}");
+    };
+
+    let number = |value: &serde_json::Value| value.as_f64().expect("a number");
+    assert_eq!(busy["busy_operations"], json!(["empty cart"]));
+    assert!(
+        (number(&busy["other_rate_per_s"]) - 19.0).abs() < 1e-6,
+        "{busy:#}"
+    );
+    for side in sides {
+        assert!((114.0..=126.0).contains(&number(&side["operations"])), "{busy:#}");
+    }
+    let used_cores = number(&busy["cpu_use"]) * number(&busy["own_cores"]);
+    let calls_per_core = number(&sides[1]["busy_per_s"]) / used_cores;
+    assert!(
+        (calls_per_core / CALLS_PER_CORE_SECOND - 1.0).abs() < 0.3,
+        "{busy:#}"
+    );
 }

@@ -22,7 +22,7 @@ const BROKEN: &str =
     "[[operations]]\nname = 'broken'\nweight = 5\nsteps = [{ path = '/nowhere', status = 200 }]";
 
 /// Runs an experiment, and returns its report and its screen.
-fn measure(home: &Home, scenario: &str, arguments: &str) -> (Value, String) {
+pub(super) fn measure(home: &Home, scenario: &str, arguments: &str) -> (Value, String) {
     std::fs::write(home.folder().join("requests.toml"), scenario).expect("the folder is writable");
     let (_, output) = start_load(home, &format!("--scenario requests.toml {arguments}")).wait_exit();
     (read_report(home, &output), output)

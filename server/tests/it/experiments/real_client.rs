@@ -49,6 +49,7 @@ fn client_sees_no_failure_while_the_sides_of_a_comparison_suffer_their_faults() 
         faults.iter().all(|fault| fault["failed"].as_u64() > Some(0)),
         "{screen}"
     );
+    assert_eq!(report["busy"][0]["handlers"][0], "cart", "{screen}");
     assert_eq!(report["interrupted"], false);
     assert_eq!(side_ids.len(), 2, "the faults use the sides of the comparison");
 }

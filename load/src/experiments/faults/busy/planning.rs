@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cleave_common::statistics::OBSERVATIONS_MIN;
+use cleave_load_generator::client::Failure;
 use cleave_load_generator::journal::Attempt;
 use cleave_load_model::scenario::Scenario;
 use cleave_protocol::HandlerName;
@@ -101,7 +102,10 @@ impl Operations {
             return Err(BusyOutcome::NoOtherOperations);
         }
 
-        let failures = without_fault.iter().filter(|attempt| attempt.failure.is_some());
+        // A timeout is a long wait indeed, and one stall can cause it for all operations.
+        let failures = without_fault
+            .iter()
+            .filter(|attempt| !matches!(attempt.failure, None | Some(Failure::Timeout)));
         others.retain(|index| failures.clone().all(|attempt| attempt.operation != *index));
         let arrivals = others
             .iter()
