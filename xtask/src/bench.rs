@@ -76,8 +76,9 @@ Names:
              of 100 MiB, and the CPU time of small requests; a thousand connections compared with
              16; memory that the bodies need (about two minutes; needs `cargo xtask build` first)
   compare    Time until `cleave compare` has its answer, and the precision of that answer (about
-             five minutes). Then how many of 40 intervals contain a planted cost, also beside a busy
-             loop (--only planted; about ten minutes; needs `cargo xtask build` first)
+             five minutes). Time and lines of the shop's ranking (--only rank; about three minutes).
+             Then how many of 40 intervals contain a planted cost, also beside a busy loop (--only
+             planted; about ten minutes; needs `cargo xtask build` first)
   isolation  p99 of a handler next to hostile handlers, compared with its p99 alone; time until
              endless loops are stopped (about a minute)
   ladder     Round trip and CPU time of a call over each transport: in process, through the wire

@@ -35,7 +35,7 @@ struct SoakTest {
     count: u32,
 }
 
-const TESTS: [SoakTest; 15] = [
+const TESTS: [SoakTest; 16] = [
     SoakTest {
         name: "power-cuts",
         binary: &["--package", "cleave-broker", "--lib"],
@@ -114,6 +114,13 @@ const TESTS: [SoakTest; 15] = [
         count: 20,
     },
     SoakTest {
+        name: "rankings",
+        binary: INTEGRATION,
+        test: "ranking::accuracy::",
+        variable: "CLEAVE_RANKINGS",
+        count: 3,
+    },
+    SoakTest {
         name: "websockets",
         binary: INTEGRATION,
         test: "websocket::moves::idle_connections",
@@ -167,6 +174,8 @@ Names (default: all):
   operators   20 random sequences of deletions, retries, moves, backups and restarts, on all queue engines
   queries     3 comparisons of two placements, whose numbers of queries must be exact
   verdicts    20 comparisons of equal placements, of which at most 2 may have a winner (seven minutes)
+  rankings    3 rankings of each of five applications with a known best cut and known CPU times; one
+              size against a real run (a quarter of an hour, on an idle machine)
   websockets  4,000 idle WebSocket connections in 20 placement changes, 5 restarts and 5 new
               versions, beside busy ones. Prints their memory
   storms      1 round of examples/retry-storm, without and with policies (about a minute)

@@ -14,6 +14,9 @@ use crate::process::{Process, copy_components, program};
 use crate::table::{Row, quantile};
 
 const RUNS: usize = 5;
+const RANKINGS: usize = 3;
+/// Lines of a terminal of the default size.
+const SCREEN_LINES: f64 = 24.0;
 const TWO_MODULES: &str = "recommendation.wasm catalog.wasm --call recommendation list-recommendations [[]]";
 
 /// Medians of several runs.
@@ -32,6 +35,9 @@ pub fn rows(executor: &Runtime, only: &str) -> Vec<Row> {
     let mut rows = Vec::new();
     if is_wanted("compare") {
         rows.extend(times(directory.path(), &shop));
+    }
+    if is_wanted("rank") {
+        rows.extend(ranking(directory.path(), &shop));
     }
     if is_wanted("planted") {
         rows.extend(planted::rows(executor, directory.path(), &shop));
@@ -76,6 +82,33 @@ fn times(directory: &Path, shop: &Process) -> Vec<Row> {
     ]
 }
 
+/// Ranks the cuts of the shop as a user does, with the text for a terminal.
+fn ranking(directory: &Path, shop: &Process) -> [Row; 2] {
+    let arguments = format!("compare --rank --server {}", shop.url("Cleave"));
+    let rank = |_| {
+        let began = Instant::now();
+        let screen = String::from_utf8(output(directory, &arguments)).expect("text");
+        assert!(screen.contains("CPU moved"), "no ranking: {screen}");
+        (began.elapsed().as_secs_f64(), screen.lines().count() as f64)
+    };
+
+    let (seconds, lines): (Vec<f64>, Vec<f64>) = (0..RANKINGS).map(rank).unzip();
+    [
+        Row::at_most(
+            "rank_s",
+            quantile(&seconds, 0.5),
+            (90.0, 45.0),
+            "the cuts of the running shop",
+        ),
+        Row::at_most(
+            "rank_lines",
+            quantile(&lines, 1.0),
+            (SCREEN_LINES, SCREEN_LINES),
+            "of its longest report",
+        ),
+    ]
+}
+
 fn measure(directory: &Path, arguments: &str) -> Answer {
     let compare = |_| {
         let began = Instant::now();
@@ -98,9 +131,13 @@ fn measure(directory: &Path, arguments: &str) -> Answer {
 
 /// Runs a command of `cleave`, and returns its JSON.
 fn run(directory: &Path, arguments: &str) -> Vec<u8> {
+    output(directory, &format!("{arguments} --json"))
+}
+
+/// Runs a command of `cleave`, and returns what it has printed.
+fn output(directory: &Path, arguments: &str) -> Vec<u8> {
     let output = Command::new(program("cleave"))
         .args(arguments.split(' '))
-        .arg("--json")
         .current_dir(directory)
         .env("XDG_STATE_HOME", directory)
         .output();

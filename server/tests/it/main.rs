@@ -82,6 +82,7 @@ mod queue_commands;
 mod queue_faults;
 mod queue_moves;
 mod queue_operator;
+mod ranking;
 mod record;
 mod reuse;
 mod same_numbers;

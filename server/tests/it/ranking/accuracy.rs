@@ -1,0 +1,151 @@
+//! The verdicts and figures of rankings, against the truth of their applications. `cargo xtask soak rankings` runs them.
+
+use std::path::Path;
+
+use cleave_os::process_cpu_seconds;
+use cleave_protocol::api::endpoints;
+use serde_json::{Value, json};
+
+use super::application::{Application, SCENARIO_FILE};
+use super::known_cuts::{COHESIVE, DECOY, KnownCut, PAIR, RARE_AND_HEAVY, SHARED_TABLE};
+use super::{cut, items, number, run};
+use crate::support::Home;
+
+/// The rate of the sizes, and of the real run. The heaviest application then needs about one core.
+const RATE_PER_S: f64 = 100.0;
+/// Largest relative errors of the CPU time of a service, and of its cores.
+const CPU_TIME_ERROR_MAX: f64 = 0.15;
+const CORES_ERROR_MAX: f64 = 0.25;
+/// Largest error of a share of the requests.
+const SHARE_ERROR_MAX: f64 = 0.05;
+
+#[track_caller]
+fn assert_within(what: &str, measured: f64, truth: f64, error_max: f64) {
+    let line = format!("{what}: {measured:.4} for {truth:.4}");
+    eprintln!("{line}");
+    assert!((measured - truth).abs() <= error_max, "{line}");
+}
+
+fn rank(home: &Home, folder: &Path) -> Value {
+    let line = format!("compare --rank --scenario {SCENARIO_FILE} --size-for {RATE_PER_S} --json");
+    run(home, folder, &line).json()
+}
+
+/// Ranks the cuts of an application several times.
+fn check_rankings(known: &KnownCut) {
+    let rankings = std::env::var("CLEAVE_RANKINGS").map_or(1, |count| count.parse().expect("a number"));
+    let (home, folder) = known.application.start();
+    for _ in 0..rankings {
+        let report = rank(&home, folder.path());
+        check_verdict(known, &report);
+        check_cpu_times(&known.application, &report);
+    }
+}
+
+fn check_verdict(known: &KnownCut, report: &Value) {
+    let ranking = &report["ranking"];
+    let decision = &ranking["verdict"]["decision"];
+    let Some(best) = &known.best else {
+        assert_eq!(decision, "split-nothing", "{ranking:#}");
+        return;
+    };
+
+    assert_eq!(decision, "split", "{ranking:#}");
+    assert_eq!(ranking["cuts"][0]["cut"], best.cut, "{ranking:#}");
+    let surviving = number(&cut(report, best.cut)["surviving_share"]);
+    assert_within("surviving", surviving, best.surviving_share, SHARE_ERROR_MAX);
+}
+
+/// The CPU time of a service also has Cleave's work for its calls, which must fit into the error.
+fn check_cpu_times(application: &Application, report: &Value) {
+    // The first one is the home node, which has no handlers.
+    for service in &items(&report["sizes"]["services"])[1..] {
+        let handlers = items(&service["handlers"]).iter().filter_map(Value::as_str);
+        let planted_ms = handlers.map(|handler| application.work_ns(handler)).sum::<f64>() / 1e6;
+        let measured_ms = number(&service["cpu_seconds_per_request"]) * 1e3;
+
+        let what = format!("ms of {}", service["name"]);
+        assert_within(&what, measured_ms, planted_ms, CPU_TIME_ERROR_MAX * planted_ms);
+    }
+}
+
+#[test]
+#[ignore = "soak: each ranking needs the machine for up to a minute"]
+fn cohesive_application_is_not_split() {
+    check_rankings(&COHESIVE);
+}
+
+#[test]
+#[ignore = "soak: each ranking needs the machine for up to a minute"]
+fn rare_and_heavy_handler_is_split_off() {
+    check_rankings(&RARE_AND_HEAVY);
+}
+
+#[test]
+#[ignore = "soak: each ranking needs the machine for up to a minute"]
+fn chatty_pair_moves_together() {
+    check_rankings(&PAIR);
+}
+
+#[test]
+#[ignore = "soak: each ranking needs the machine for up to a minute"]
+fn most_called_handler_stays_if_it_does_little() {
+    check_rankings(&DECOY);
+}
+
+#[test]
+#[ignore = "soak: each ranking needs the machine for up to a minute"]
+fn heavy_handler_with_its_own_table_beats_one_that_shares() {
+    check_rankings(&SHARED_TABLE);
+}
+
+#[test]
+#[ignore = "soak: each ranking needs the machine for up to a minute"]
+fn heavy_handler_is_isolated_and_needs_its_calculated_cores_in_a_real_run() {
+    let application = &RARE_AND_HEAVY.application;
+    let (home, folder) = application.start();
+    let report = rank(&home, folder.path());
+
+    let busy = &report["resilience"]["busy"][0];
+    assert_eq!(busy["handlers"], json!(["reports"]), "{busy:#}");
+    assert_eq!(busy["outcome"], "protected", "{busy:#}");
+
+    let calculated = |names: &[&str]| -> f64 {
+        let services = items(&report["sizes"]["services"]).iter();
+        let named = services.filter(|service| names.iter().any(|name| service["name"] == *name));
+        named.map(|service| number(&service["busy_cores"])).sum()
+    };
+    home.place(&cut(&report, "reports")["placement"]);
+    let [of_home, of_reports] = busy_cores(&home, folder.path(), application, ["home", "reports"]);
+
+    // The real home node also runs the handlers that stay.
+    for (names, real) in [(&["home", "rest"][..], of_home), (&["reports"], of_reports)] {
+        let what = format!("cores of {names:?}");
+        assert_within(&what, calculated(names), real, CORES_ERROR_MAX * real);
+    }
+}
+
+/// Sends the exact mix at [`RATE_PER_S`] to the node's own handlers. Returns the cores that these nodes keep busy, as the
+/// operating system counts them.
+fn busy_cores<const N: usize>(
+    home: &Home,
+    folder: &Path,
+    application: &Application,
+    nodes: [&str; N],
+) -> [f64; N] {
+    std::fs::write(folder.join("exact.toml"), application.exact_scenario()).expect("the folder is writable");
+    let pids = nodes.map(|name| home.node(name).pid);
+    let read = || {
+        let seconds = pids.map(|pid| process_cpu_seconds(pid).expect("the node runs"));
+        let requests = home.api.fetch(&endpoints::STATUS).requests;
+        (seconds, requests.expect("the node counts them"))
+    };
+
+    let (seconds_before, requests_before) = read();
+    let options = format!("--rate {RATE_PER_S} --arrivals constant --duration 10s --no-save");
+    run(home, folder, &format!("load --scenario exact.toml {options}")).ok();
+    let (seconds, requests) = read();
+
+    let seconds_of_load = (requests - requests_before) as f64 / RATE_PER_S;
+    std::array::from_fn(|node| (seconds[node] - seconds_before[node]) / seconds_of_load)
+}
