@@ -12,7 +12,6 @@ mod knee_search;
 mod planning;
 mod precision;
 mod report;
-mod round_meter;
 mod stage;
 
 use std::time::{Duration, Instant};
@@ -23,6 +22,7 @@ use cleave_load_generator::progress::Event;
 use cleave_protocol::HandlerName;
 
 use self::blocks::{Blocks, NodeBlocks};
+pub(super) use self::planning::{RATE_MAX, UTILIZATION_MAX};
 use crate::experiments::driver::Driver;
 use crate::experiments::run::Options;
 use crate::node::lease::Lease;

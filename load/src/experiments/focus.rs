@@ -4,32 +4,21 @@
 //! operations keep a small share of the mix, because they can create the data that the former need.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use cleave_load_generator::workload::UnfitScenario;
 use cleave_load_model::scenario::Scenario;
-use cleave_load_model::schedule::splitmix64;
 use cleave_protocol::HandlerName;
-use cleave_protocol::api::traces::TraceDetail;
 use cleave_report::format;
 use http::HeaderValue;
 
-use crate::experiments::once;
-use crate::experiments::run::{Options, target_of, workload};
-use crate::experiments::runs::calls::perform;
+use crate::experiments::run::Options;
+use crate::experiments::traced_trials::{self, RequestTraces, TracedTrial};
 use crate::node::api::Api;
 use crate::node::side::Side;
 use crate::reports::focus::Focus;
 
-/// Number of times that each operation is sent. Other values of its variables can lead to other handlers.
-const TRIALS: u64 = 3;
-/// Number of the first user. Higher than those of a run, who must not find what a trial left behind.
-const FIRST_USER: u64 = 2_000_000;
-/// Pause for each request of a trial, so that they stay below the default limit of traces per second.
-const PAUSE: Duration = Duration::from_millis(15);
-/// Time limit for the traces to be complete.
-const WAIT_MAX: Duration = Duration::from_secs(5);
+/// Number of times that each operation is sent.
+const TRIALS: usize = 3;
 /// Sum of the weights of the new mix.
 const WEIGHTS: f64 = 10_000.0;
 /// Largest share of the operations that use no moved handler.
@@ -68,7 +57,8 @@ impl Focus {
             .into_keys()
             .filter(|handler| named.is_empty() || named.contains(handler));
         let handlers = moved(sides, &Vec::from_iter(candidates));
-        let trials = try_operations(&api, options, base).await?;
+        let traced = traced_trials::run(options, base, TRIALS..=TRIALS).await?;
+        let trials: Vec<Trial> = traced.iter().map(|traced| Trial::new(traced)).collect();
         let focus = Self::new(&options.scenario, handlers, &trials);
         if focus.operations.is_empty() {
             bail!(NotReached {
@@ -145,80 +135,15 @@ fn moved(sides: &[Side], deployed: &[HandlerName]) -> Vec<HandlerName> {
     if moved.is_empty() { deployed.to_vec() } else { moved }
 }
 
-/// Sends each operation several times and reads its traces.
-async fn try_operations(api: &Api, options: &Options, side: &HeaderValue) -> anyhow::Result<Vec<Trial>> {
-    let operations = &options.scenario.operations;
-    let mut trials = vec![Trial::default(); operations.len()];
-    if api.status().await.context("read the status")?.sampling == "off" {
-        return Ok(trials);
-    }
-    let work = workload(options, target_of(options, Some(side)).await?).await?;
-    let mut sent = Vec::new();
-    let indexes = (0..TRIALS).flat_map(|_| 0..operations.len());
-    for (user, index) in (FIRST_USER..).zip(indexes) {
-        let operation = &operations[index];
-        let traces = perform(&work, operation, user, splitmix64(options.seed, user)).await;
-        sent.extend(traces.map(|traces| (index, traces)));
-        tokio::time::sleep(PAUSE * operation.steps.len() as u32).await;
-    }
-    refuse_failing_operations(options, side, &sent.iter().map(|(index, _)| *index).collect()).await?;
-
-    let deadline = Instant::now() + WAIT_MAX;
-    for (index, ids) in sent {
-        let mut requests = Vec::new();
-        let mut messages = Vec::new();
-        for id in &ids {
-            requests.extend(api.complete_trace(*id, deadline).await);
-        }
-        for request in &requests {
-            messages.extend(api.message_traces(request, deadline).await);
-        }
-        // The request without a trace may be the one that uses a moved handler.
-        if requests.len() == ids.len() {
-            trials[index].add(&requests, &messages);
-        }
-    }
-    Ok(trials)
-}
-
-/// Fails if an operation has never succeeded, because it would spoil the whole comparison. `succeeded` has the indices
-/// of the others.
-async fn refuse_failing_operations(
-    options: &Options,
-    side: &HeaderValue,
-    succeeded: &BTreeSet<usize>,
-) -> anyhow::Result<()> {
-    let Scenario { name, operations, .. } = &options.scenario;
-    if succeeded.len() == operations.len() {
-        return Ok(());
-    }
-
-    // One user sends all operations here, so that each finds what the earlier ones have created.
-    let report = once::run_on(options.clone(), Some(side)).await?;
-    let mut failed = (0..)
-        .zip(operations)
-        .filter(|(index, _)| !succeeded.contains(index));
-    if let Some(failure) = failed.find_map(|(_, operation)| report.failure_of(operation)) {
-        bail!(UnfitScenario(format!("nothing was measured, because {failure}")));
-    }
-    if succeeded.is_empty() {
-        let reason = report.first_failure();
-        let reason = reason
-            .as_deref()
-            .unwrap_or("`cleave load --once` with the same requests shows the responses");
-        bail!(UnfitScenario(format!(
-            "no operation of \"{name}\" has succeeded: {reason}"
-        )));
-    }
-    Ok(())
-}
-
 impl Trial {
-    fn add(&mut self, requests: &[TraceDetail], messages: &[TraceDetail]) {
-        let spans = requests.iter().chain(messages).flat_map(|trace| &trace.spans);
+    fn new(traced: &[TracedTrial]) -> Self {
+        let traces = traced.iter().flatten().flat_map(RequestTraces::all);
+        let spans = traces.flat_map(|trace| &trace.spans);
         // The callee of a queued call is known before its consumer has run.
         let handlers = spans.flat_map(|row| [Some(&row.span.handler), row.span.peer.as_ref()]);
-        self.handlers.extend(handlers.flatten().cloned());
+        Self {
+            handlers: handlers.flatten().cloned().collect(),
+        }
     }
 }
 

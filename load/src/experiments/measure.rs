@@ -1,6 +1,7 @@
 //! Runs an `Experiment`. A measurement holds a lease of the node, and its report has what the node was meanwhile.
 
 mod plans;
+mod ranking;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -44,7 +45,7 @@ const KNEE_DURATION: Duration = Duration::from_secs(300);
 pub struct Setting {
     /// The target, the scenario and the seed.
     pub options: Options,
-    /// The sides, the base first.
+    /// The sides, the base first. A ranking gets the monolith and the finest placement, and chooses its cuts between them.
     pub sides: Vec<Side>,
     /// The plan of an earlier run of the experiment, whose schedule is sent again.
     pub repeated: Option<RunPlan>,
@@ -97,8 +98,12 @@ pub async fn run(
         Kind::Steady | Kind::Knee(_) | Kind::Peak { .. } => {
             let measuring = async |lease: &Lease| {
                 let mut report = measure(experiment, setting, lease).await?;
-                add_sizes(experiment, setting, &mut report, lease).await;
-                add_benefits(experiment, setting, &mut report, lease, before_faults).await;
+                if experiment.sides.rank {
+                    ranking::examine_choice(experiment, setting, &mut report, lease, before_faults).await;
+                } else {
+                    add_sizes(experiment, setting, &mut report, lease).await;
+                    add_benefits(experiment, setting, &mut report, lease, before_faults).await;
+                }
                 Ok(report)
             };
             let new = lease_request(experiment, setting);
@@ -112,7 +117,12 @@ pub async fn run(
 fn lease_request(experiment: &Experiment, setting: &Setting) -> NewExperiment {
     let scenario = &setting.options.scenario.name;
     let names: Vec<&String> = setting.sides.iter().map(|side| &side.name).collect();
-    let (kind, title) = if !names.is_empty() {
+    let (kind, title) = if experiment.sides.rank {
+        (
+            ExperimentKind::Comparison,
+            format!("ranking of cuts with \"{scenario}\""),
+        )
+    } else if !names.is_empty() {
         let title = format!("comparison of {}", list(&names));
         (ExperimentKind::Comparison, title)
     } else if experiment.sides.compares_policies || experiment.sides.replicas.is_some() {
@@ -232,22 +242,35 @@ async fn add_benefits(
         Some(Measurement::Comparison(plan)) => plan.faults.as_deref().cloned(),
         _ => None,
     };
-    let plan =
-        repeated.unwrap_or_else(|| choice.after_costs(&experiment.sides.split_handlers(), setting, report));
+    let plan = repeated.unwrap_or_else(|| {
+        choice.after_costs(
+            &experiment.sides.split_handlers(),
+            setting,
+            report,
+            report.rate_per_s,
+        )
+    });
 
     for answer in report.latency_answers() {
         (lease.sink)(&Event::Notice(answer));
     }
-    // What is stored now remains if the process is killed during the faults.
-    report.interrupted = true;
-    before_faults(report);
-    report.interrupted = false;
+    store_so_far(report, before_faults);
 
     Box::pin(faults::add_to(report, &setting.options, plan, lease)).await;
     report.changes = lease.changes().await;
 }
 
+/// What is stored now remains if the process is killed during the faults.
+fn store_so_far(report: &mut Report, store: impl FnOnce(&mut Report)) {
+    report.interrupted = true;
+    store(report);
+    report.interrupted = false;
+}
+
 async fn send_load(experiment: &Experiment, setting: &Setting, lease: &Lease) -> anyhow::Result<Report> {
+    if experiment.sides.rank {
+        return Box::pin(ranking::rank_cuts(experiment, setting, lease)).await;
+    }
     if let Some(plan) = &setting.repeated {
         return plan.repeat(setting.options.clone(), lease).await;
     }

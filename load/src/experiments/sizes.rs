@@ -23,7 +23,7 @@ use crate::experiments::driver::Driver;
 use crate::experiments::run::{Options, mark_stopped};
 use crate::experiments::trial::Trial;
 use crate::experiments::warm_up;
-use crate::node::api::{Api, Freshness};
+use crate::node::api::Api;
 use crate::node::lease::Lease;
 use crate::node::server_stats::{ServerStats, StatsReader, Traffic};
 use crate::node::side::Side;
@@ -44,7 +44,6 @@ const SEARCH_MAX: Duration = Duration::from_secs(45);
 const DRAIN_MAX: Duration = Duration::from_secs(2);
 /// Longest wait for the messages of an earlier block.
 const BACKLOG_MAX: Duration = Duration::from_secs(15);
-const POLL: Duration = Duration::from_millis(50);
 /// Share of the requests that may fail without a remark, or be refused without an overload.
 const FAILED_MAX: f64 = 0.01;
 
@@ -282,15 +281,8 @@ impl Run<'_> {
 
     /// Returns true when the side has processed its messages, or false after the time limit.
     async fn wait_for_messages(&self, time_max: Duration) -> anyhow::Result<bool> {
-        let deadline = Instant::now() + time_max;
-        while Instant::now() < deadline {
-            let figures = self.driver.api.side_figures(Freshness::LastReport).await?;
-            if figures.is_none_or(|figures| figures.backlog.messages == 0) {
-                return Ok(true);
-            }
-            ensure!(self.driver.pause(POLL).await, STOPPED);
-        }
-        Ok(false)
+        let waiting = self.driver.api.wait_for_messages(time_max);
+        self.driver.stop.or_stopped(waiting).await.context(STOPPED)?
     }
 }
 

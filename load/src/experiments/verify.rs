@@ -9,7 +9,7 @@ mod analysis;
 mod answer;
 mod calls;
 pub mod concurrent;
-mod contracts;
+pub(super) mod contracts;
 pub mod finding;
 mod replay;
 pub mod report;

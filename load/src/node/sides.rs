@@ -102,6 +102,19 @@ impl<'l> Sides<'l> {
         Ok(true)
     }
 
+    /// Ends the processes of a side before the lease ends.
+    pub async fn end(&self, side: usize) -> anyhow::Result<()> {
+        let overlay = Overlay {
+            side: self.sides[side].name.clone(),
+            ends: true,
+            ..Overlay::default()
+        };
+        let ended = self.lease.set_overlay(&overlay).await;
+        ended
+            .map(drop)
+            .with_context(|| format!("end the side `{}`", overlay.side))
+    }
+
     /// Waits until every handler of a side serves. Returns false if the stop came first.
     pub async fn wait_until_ready(&self, side: usize) -> anyhow::Result<bool> {
         Ok(self.lease.wait_for_side(&self.sides[side].name).await?.is_some())

@@ -91,6 +91,8 @@ pub enum Measurement {
     Faults(FaultPlan),
     /// The throughput with several numbers of replicas.
     Scale(ScalePlan),
+    /// Several cuts, each against the monolith.
+    Ranking(RankingPlan),
 }
 
 impl Measurement {
@@ -100,6 +102,7 @@ impl Measurement {
             Self::Comparison(plan) => &plan.sides,
             Self::Peak(plan) => &plan.sides,
             Self::Faults(plan) => &plan.sides,
+            Self::Ranking(plan) => &plan.sides,
             Self::Single(_) | Self::Scale(_) => &[],
         }
     }
@@ -109,7 +112,7 @@ impl Measurement {
         match self {
             Self::Single(_) => false,
             Self::Peak(plan) => plan.compares_policies || !plan.sides.is_empty(),
-            Self::Comparison(_) | Self::Faults(_) | Self::Scale(_) => true,
+            Self::Comparison(_) | Self::Faults(_) | Self::Scale(_) | Self::Ranking(_) => true,
         }
     }
 }
@@ -127,6 +130,13 @@ pub struct FaultPlan {
     pub fault_ns: u64,
     /// Time after which a visitor gives up, and a request counts as failed.
     pub patience_ns: u64,
+}
+
+/// What a ranking has measured. It has no schedule to repeat, because its cuts and its pace follow from the code.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RankingPlan {
+    /// The monolith, and then the side of each cut.
+    pub sides: Vec<Side>,
 }
 
 /// Replicas to measure in closed loops.
@@ -376,8 +386,8 @@ pub(crate) fn schedule_hash(
             hash
         }
         Measurement::Faults(plan) => hash_part(0, scenario, seed, plan.rate_per_s, plan.fault_ns, None),
-        // A closed loop has no schedule.
-        Measurement::Scale(_) => 0,
+        // A closed loop has no schedule, and a ranking paces itself.
+        Measurement::Scale(_) | Measurement::Ranking(_) => 0,
         Measurement::Peak(plan) => {
             let sides = plan.scenarios(scenario).unwrap_or_default();
             let length_ns = plan.duration_ns();

@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::reports::verdict::{self, Change, Evidence, Judgement, Verdict};
 
+/// Largest number of cuts in one ranking.
+pub const CUTS_MAX: usize = 8;
+
 /// The measured cuts, and the one to make.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -51,12 +54,9 @@ pub struct RankedCut {
     /// Average number of calls of a request that cross the cut, without queued ones.
     #[serde(default)]
     pub crossing_calls: f64,
-    /// Tables and other state that handlers on both sides of the cut use.
+    /// Tables that handlers on both sides of the cut use. The state store and the folders of a handler are its own.
     #[serde(default)]
     pub shared: Vec<SharedState>,
-    /// Calls across the cut that one call of a handler repeats, the most frequent first.
-    #[serde(default)]
-    pub repeated_calls: Vec<RepeatedCalls>,
     /// What else stands in the way of a service with these handlers.
     #[serde(default)]
     pub obstacles: Vec<Obstacle>,
@@ -69,10 +69,9 @@ pub struct OperationChange {
     pub time: Change,
 }
 
-/// State that handlers on both sides of a cut use.
+/// A table that handlers on both sides of a cut use.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedState {
-    pub kind: StateKind,
     /// Such as `orders.items` for the table `items` of the database `orders`.
     pub name: String,
     /// Its users in the cut.
@@ -81,28 +80,6 @@ pub struct SharedState {
     pub outside: Vec<HandlerName>,
     /// True if one of them changes it.
     pub is_written: bool,
-}
-
-/// Where state is kept.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum StateKind {
-    Table,
-    /// A bucket of the built-in key-value store.
-    Bucket,
-}
-
-/// A function that one call of a handler calls many times: an N+1.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct RepeatedCalls {
-    pub operation: String,
-    pub caller: HandlerName,
-    pub callee: HandlerName,
-    pub function: String,
-    /// Average number of calls in one such loop.
-    pub calls: f64,
-    /// Time that the operation would save in the split with one call for each loop. Calculated from the overhead of a call.
-    pub batching_saves_ns: Option<f64>,
 }
 
 /// Something that stands in the way of a service.
@@ -120,8 +97,6 @@ pub enum ObstacleKind {
     Failures,
     /// A function across the cut has no error type, so a failed call traps its caller.
     NoErrorType,
-    /// A handler needs files of the home node's machine, such as a SQLite database.
-    LocalData,
 }
 
 /// A handler that is in no measured cut.
@@ -177,7 +152,6 @@ impl RankedCut {
             surviving_share: None,
             crossing_calls: 0.0,
             shared: Vec::new(),
-            repeated_calls: Vec::new(),
             obstacles: Vec::new(),
         }
     }
@@ -189,7 +163,7 @@ impl RankedCut {
 
     fn evidence(&self) -> Evidence {
         let times = self.operations.iter();
-        let tables = self.shared.iter().filter(|state| state.kind == StateKind::Table);
+        let tables = self.shared.iter();
         let obstacles = self.obstacles.iter();
         let forbidding = obstacles.filter(|obstacle| obstacle.kind == ObstacleKind::Failures);
         Evidence {
@@ -207,6 +181,14 @@ impl RankedCut {
 
     /// Returns the command that applies the cut to a running node.
     pub fn command(&self) -> String {
-        format!("cleave place together --split {}", self.cut)
+        let transport = self
+            .placement
+            .transport
+            .map(|transport| format!(" --transport {transport}"));
+        format!(
+            "cleave place together --split {}{}",
+            self.cut,
+            transport.unwrap_or_default()
+        )
     }
 }

@@ -152,13 +152,17 @@ impl TracedStatements {
 
     /// Returns the tables of handlers on different nodes. The replicas of one handler are one side of a split.
     pub fn shared_tables(&self) -> Vec<SharedTable> {
-        let tables = self.tables.iter().map(|((database, table), users)| SharedTable {
+        let is_shared = |table: &SharedTable| table.users.windows(2).any(|pair| pair[0].node != pair[1].node);
+        self.tables().filter(is_shared).collect()
+    }
+
+    /// Returns every table with its users, wherever these run.
+    pub fn tables(&self) -> impl Iterator<Item = SharedTable> {
+        self.tables.iter().map(|((database, table), users)| SharedTable {
             database: database.clone(),
             table: table.clone(),
             users: users.values().cloned().collect(),
-        });
-        let is_shared = |table: &SharedTable| table.users.windows(2).any(|pair| pair[0].node != pair[1].node);
-        tables.filter(is_shared).collect()
+        })
     }
 }
 

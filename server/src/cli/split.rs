@@ -71,6 +71,21 @@ impl Deployment {
         pairs.collect()
     }
 
+    /// Divides the handlers into the smallest groups that can run in processes of their own.
+    pub(super) fn smallest_groups(&self) -> Vec<Vec<HandlerName>> {
+        let mut groups: Vec<_> = self
+            .handlers
+            .iter()
+            .map(|handler| vec![handler.name.clone()])
+            .collect();
+        for pair in self.bound_pairs() {
+            let bound = groups.extract_if(.., |group| pair.iter().any(|handler| group.contains(handler)));
+            let joined = bound.flatten().collect();
+            groups.push(joined);
+        }
+        groups
+    }
+
     /// Moves handlers into one process: home if one of them is there, and otherwise that of the first one. Fails if one
     /// is unknown.
     pub(super) fn join(

@@ -10,9 +10,9 @@ use cleave_load_generator::open_loop::{self, OpenLoopPlan, turns};
 use cleave_load_generator::progress::Sink;
 use cleave_load_model::schedule::Arrivals;
 
-use super::round_meter::RoundMeter;
 use super::{Compare, block_plan};
 use crate::experiments::driver::{Driver, Outcome};
+use crate::experiments::round_meter::{self, RoundMeter};
 use crate::experiments::trial::{Speed, Trial};
 use crate::experiments::warm_up::{self, count_cold_starts};
 use crate::node::api::Api;
@@ -237,14 +237,7 @@ impl Blocks for NodeBlocks<'_> {
             ..self.plan_of(driver, side, plan)
         };
         let plans: Vec<OpenLoopPlan> = (0..self.compare.sides.len()).map(with_journal).collect();
-        let outcomes = turns::run(&plans, &mut self.round_meter, driver.stop, driver.sink).await?;
-
-        let attempts = plans.iter().flat_map(|plan| &plan.journal).map(|journal| {
-            let mut attempts = Vec::new();
-            journal.read_into(&mut attempts);
-            attempts
-        });
-        Ok(outcomes.into_iter().zip(attempts).collect())
+        round_meter::take_turns(&plans, &mut self.round_meter, driver).await
     }
 
     async fn open_loop(

@@ -18,11 +18,11 @@ use crate::reports::report::{Comparison, levels};
 use crate::statistics::rounds::{BLOCK_MAX, ComparisonTiming, RoundBudget, RoundPlan};
 
 /// Highest rate that a comparison chooses. A higher one would give more samples, but their waiting varies more.
-const RATE_MAX: f64 = 50.0;
+pub(crate) const RATE_MAX: f64 = 50.0;
 /// Highest rate at which sides take turns. Each turn is kept until the report.
 const TURNS_RATE_MAX: f64 = 1_000.0;
 /// Largest sum of the shares of their throughputs that sides use at the same time. So requests seldom wait for each other.
-const UTILIZATION_MAX: f64 = 0.25;
+pub(crate) const UTILIZATION_MAX: f64 = 0.25;
 /// Largest share of an evenly spaced turn that an operation takes. The rest is for slower runs of it, and for the work
 /// after its response.
 const TURN_SHARE_MAX: f64 = 0.5;

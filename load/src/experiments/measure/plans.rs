@@ -165,8 +165,14 @@ impl Experiment {
 }
 
 impl FaultChoice {
-    /// Returns the faults that follow a comparison, at its rate.
-    pub(super) fn after_costs(&self, split: &[HandlerName], setting: &Setting, costs: &Report) -> FaultPlan {
+    /// Returns the faults that follow a comparison.
+    pub(super) fn after_costs(
+        &self,
+        split: &[HandlerName],
+        setting: &Setting,
+        costs: &Report,
+        rate_per_s: f64,
+    ) -> FaultPlan {
         let mut handlers = self.handlers.clone();
         if handlers.is_empty()
             && let Some(focus) = costs.focus()
@@ -176,7 +182,7 @@ impl FaultChoice {
             handlers.extend(reached.cloned());
         }
 
-        let rate_per_s = costs.rate_per_s.min(faults::RATE_MAX);
+        let rate_per_s = rate_per_s.min(faults::RATE_MAX);
         let patience_ns = FaultPlan::usual_patience_ns(Some(costs));
         let fault_ns = FaultPlan::usual_fault_ns(&setting.options.scenario, rate_per_s, handlers.len() == 1);
         let mut usual = vec![FaultKind::Killed, FaultKind::Slow];

@@ -97,14 +97,19 @@ impl RunPlan {
             Measurement::Peak(plan) => peak::run(&options, plan, lease).await,
             Measurement::Faults(plan) => faults::run(&options, plan, lease).await,
             Measurement::Scale(plan) => scale::run(&options, plan, lease).await,
+            Measurement::Ranking(_) => {
+                bail!("its report is damaged: the plan is a ranking, but the experiment is none")
+            }
         }
     }
 
-    fn check(&self) -> anyhow::Result<()> {
+    /// Fails if a number is out of range.
+    pub(crate) fn check(&self) -> anyhow::Result<()> {
         let is_valid_rate = |rate: f64| rate > 0.0 && rate <= RATE_MAX;
         let is_valid = match &self.measurement {
             Measurement::Single(single) => is_valid_rate(single.rate_per_s),
             Measurement::Faults(plan) => plan.check().is_ok(),
+            Measurement::Ranking(_) => true,
             Measurement::Scale(plan) => {
                 (1..=TIME_NS_MAX).contains(&plan.block_ns) && plan.warmup_ns <= TIME_NS_MAX
             }

@@ -6,7 +6,7 @@ use cleave_protocol::api::handlers::{Export, Handler, Import, ImportKind};
 
 /// Returns the calls, such as `booth -> example:tickets/office.is-open`, of which the caller runs on a node without the
 /// callee. A queued call is not one of them, because the queue repeats it.
-pub(super) fn calls_without_error_type(handlers: &[Handler]) -> BTreeSet<String> {
+pub(crate) fn calls_without_error_type(handlers: &[Handler]) -> BTreeSet<String> {
     let mut calls = BTreeSet::new();
     for caller in handlers {
         for import in caller

@@ -1,5 +1,7 @@
 //! Reads the counters of the operator's handlers, or those of one side of an experiment.
 
+use std::time::{Duration, Instant};
+
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::Handler;
@@ -7,6 +9,9 @@ use cleave_protocol::api::nodes::Node;
 use cleave_protocol::api::side_figures::{SideFigures, SideFiguresQuery};
 
 use super::Api;
+
+/// Time between two looks at the messages of a side.
+const POLL: Duration = Duration::from_millis(20);
 
 /// Identifies a side in requests.
 #[derive(Debug, Clone)]
@@ -62,6 +67,19 @@ impl Api {
         };
         let figures = endpoints::SIDE_FIGURES.at(&side.experiment).query(&query);
         self.fetch(&figures).await.map(Some)
+    }
+
+    /// Returns true when its side has processed its messages, or false after the time limit.
+    pub async fn wait_for_messages(&self, time_max: Duration) -> anyhow::Result<bool> {
+        let deadline = Instant::now() + time_max;
+        while Instant::now() < deadline {
+            let figures = self.side_figures(Freshness::LastReport).await?;
+            if figures.is_none_or(|figures| figures.backlog.messages == 0) {
+                return Ok(true);
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(false)
     }
 
     /// Returns the nodes, home first.

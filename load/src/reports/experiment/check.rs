@@ -7,6 +7,7 @@ use cleave_protocol::{InvalidInput, invalid};
 use super::values::{TIME_MAX, is_factor, is_rate};
 use super::{Experiment, Kind};
 use crate::node::side::Side;
+use crate::reports::ranking::CUTS_MAX;
 
 /// Largest number of loads in a comparison. More would leave too little time for each.
 const RATES_MAX: usize = 8;
@@ -17,6 +18,7 @@ impl Experiment {
     /// Checks what depends neither on the requests nor on the node.
     pub fn check(&self) -> Result<(), InvalidInput> {
         self.check_ranges()?;
+        self.check_ranking()?;
         self.check_exclusions()?;
 
         if !self.is_comparison() && self.load.rates_per_s.len() > 1 {
@@ -36,7 +38,7 @@ impl Experiment {
         }
         if self.size_for_per_s.is_some() && !self.is_comparison() {
             return Err(invalid!(
-                "--size-for needs a comparison, such as --split or --compare, without --peak"
+                "--size-for needs a comparison, such as --rank, --split or --compare, without --peak"
             ));
         }
 
@@ -73,6 +75,46 @@ impl Experiment {
             return Err(invalid!("the experiment is damaged: a number is out of range"));
         }
         Ok(())
+    }
+
+    /// Refuses what a ranking chooses itself, or cannot judge.
+    pub fn check_ranking(&self) -> Result<(), InvalidInput> {
+        if !self.sides.rank {
+            return Ok(());
+        }
+        if self.kind != Kind::Steady || !self.sides.named.is_empty() {
+            return Err(invalid!(
+                "--rank cannot be used with --compare, --verify or --peak; leave out one"
+            ));
+        }
+        if self.sides.split.len() > CUTS_MAX {
+            return Err(invalid!(
+                "--rank measures at most {CUTS_MAX} cuts; name fewer in --split"
+            ));
+        }
+
+        let reasons = [
+            (
+                "--baseline --threshold",
+                "it chooses its cuts anew in each run; check one cut with --split alone",
+            ),
+            (
+                "--rate",
+                "it paces each operation by its time; --size-for names the rate for the sizes",
+            ),
+            ("--faults", "it injects its faults in any case; leave that out"),
+            (
+                "--warmup --arrivals --focus --scale --compare-policies",
+                "it sets up its sides and its load itself; measure one cut with --split alone",
+            ),
+        ];
+        let refused = reasons
+            .into_iter()
+            .find_map(|(options, reason)| Some((self.first_given(options)?, reason)));
+        match refused {
+            Some((option, reason)) => Err(invalid!("--rank cannot be used with {option}, because {reason}")),
+            None => Ok(()),
+        }
     }
 
     fn check_exclusions(&self) -> Result<(), InvalidInput> {

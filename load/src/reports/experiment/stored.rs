@@ -54,6 +54,7 @@ impl Experiment {
                 experiment.load.duration_ns = Some(peak.peak_ns);
             }
             Measurement::Faults(faults) => experiment.faults = Some(FaultChoice::of_plan(faults)),
+            Measurement::Ranking(_) => experiment.sides.rank = true,
             Measurement::Scale(scale) => {
                 experiment.sides.replicas = Some((scale.handler.clone(), scale.replicas));
             }
@@ -99,6 +100,7 @@ impl Experiment {
         matches!(self.kind, Kind::Steady | Kind::Peak { .. })
             && self.faults_alone().is_none()
             && self.replicas_alone().is_none()
+            && !self.sides.rank
     }
 
     /// Takes the kind and the placements, unless this experiment names its own.

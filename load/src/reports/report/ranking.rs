@@ -11,7 +11,7 @@ use cleave_report::format::{self, list, whole_percent};
 
 use super::{PlacementResult, Report, edges, loops, quality};
 use crate::reports::faults::FaultReport;
-use crate::reports::ranking::{ObstacleKind, RankedCut, Ranking, SharedState, StateKind};
+use crate::reports::ranking::{RankedCut, Ranking, SharedState};
 use crate::reports::sizes::{ServiceSize, Sizes};
 
 const TERMS: &str = "Cleave runs the same modules, called handlers, in one process (the monolith) or in several. A cut is \
@@ -192,14 +192,8 @@ fn benefits_section(report: &Report, ranking: &Ranking) -> Option<Section> {
 }
 
 fn obstacles_section(report: &Report, cut: &RankedCut) -> Section {
-    // The sizes name local data too, with its effect on the rate.
-    let own = cut
-        .obstacles
-        .iter()
-        .filter(|obstacle| obstacle.kind != ObstacleKind::LocalData || report.sizes.is_none());
-
     let mut paragraphs: Vec<String> = cut.shared.iter().map(shared_sentence).collect();
-    paragraphs.extend(own.map(|obstacle| format!("{}.", obstacle.text)));
+    paragraphs.extend(cut.obstacles.iter().map(|obstacle| format!("{}.", obstacle.text)));
     paragraphs.extend(report.sizes.iter().flat_map(|sizes| sizes.obstacles()));
     if paragraphs.is_empty() {
         paragraphs.push("The measured requests show none.".to_owned());
@@ -208,14 +202,10 @@ fn obstacles_section(report: &Report, cut: &RankedCut) -> Section {
 }
 
 fn shared_sentence(state: &SharedState) -> String {
-    let kind = match state.kind {
-        StateKind::Table => "table",
-        StateKind::Bucket => "bucket",
-    };
     let users: Vec<&HandlerName> = state.inside.iter().chain(&state.outside).collect();
     let access = if state.is_written { "use" } else { "read" };
     format!(
-        "{} {access} the {kind} `{}` from both sides of the cut. Let one handler own it, and the others call that one.",
+        "{} {access} the table `{}` from both sides of the cut. Let one handler own it, and the others call that one.",
         list(&users),
         state.name
     )

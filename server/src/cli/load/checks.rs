@@ -90,6 +90,8 @@ pub(super) fn find_baseline(
 impl Execution {
     /// Reads the baseline, if there is one, and takes from it what the experiment leaves open.
     pub(super) fn adopt_baseline(&mut self) -> Result<(), Error> {
+        // The options that a baseline adds must not be blamed for its refusal.
+        self.experiment.check_ranking()?;
         let checks = &self.experiment.checks;
         let Some(selector) = checks.baseline.as_ref().filter(|_| self.baseline.is_none()) else {
             return Ok(());
@@ -97,6 +99,11 @@ impl Execution {
 
         let found = find_baseline(selector, checks.tolerance, &self.output.saving.folder);
         let baseline = found.map_err(Error::usage)?;
+        if baseline.newest().ranking.is_some() {
+            return Err(usage!(
+                "`{selector}` is a ranking, which cannot be a baseline; store a run of one cut with --split alone"
+            ));
+        }
         if self.repeated.is_none() {
             self.experiment.complete_from(baseline.newest());
         }

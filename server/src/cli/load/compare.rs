@@ -107,7 +107,7 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "R", value_parser = rate)]
     rate: Option<f64>,
 
-    /// Time limit for the costs, unless six rounds need longer [default: 20s with files, else 45s]
+    /// Time limit for the costs, unless six rounds need longer [default: 45s; 20s with files, unless they are ranked]
     #[arg(long, value_name = "D", value_parser = measured_time)]
     duration: Option<Duration>,
 
@@ -424,7 +424,7 @@ impl CompareArgs {
         let mut execution = Execution::new(experiment, server, output);
         execution.origin = target.origin;
         execution.adopt_baseline()?;
-        if has_files {
+        if has_files && !execution.experiment.sides.rank {
             let duration_ns = &mut execution.experiment.load.duration_ns;
             duration_ns.get_or_insert_with(|| nanos(FILES_DURATION));
         }

@@ -169,9 +169,9 @@ impl Execution {
         let server = client::for_server(&self.server);
         let repeated = self.repeated.as_ref().map(|(plan, _)| plan.clone());
         let sides = match &repeated {
-            Some(plan) => plan.measurement.sides().to_vec(),
-            None if self.experiment.has_sides() => sides::resolve(&self.experiment.sides, &server).await?,
-            None => Vec::new(),
+            Some(plan) if !self.experiment.sides.rank => plan.measurement.sides().to_vec(),
+            _ if self.experiment.has_sides() => sides::resolve(&self.experiment.sides, &server).await?,
+            _ => Vec::new(),
         };
         self.experiment.check_thresholds(&requests.scenario, &sides)?;
 

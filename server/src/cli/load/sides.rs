@@ -19,6 +19,7 @@ pub(super) async fn resolve(choice: &SideChoice, client: &Client) -> Result<Vec<
         let mut deployment = Deployment::read(client).await?;
         deployment.placement.delay.take_if(|_| choice.delay.is_some());
         sides = match choice.split.as_slice() {
+            typed if choice.rank => for_ranking(&deployment, typed)?,
             [] => together_and_apart(&deployment),
             split => with_split(&deployment, &sides, split)?,
         };
@@ -63,6 +64,21 @@ fn together_and_apart(deployment: &Deployment) -> Vec<Side> {
         )
     };
     [Mode::Together, Mode::Apart].map(side).into()
+}
+
+/// Returns the monolith and the finest placement. Fails if a typed cut is impossible.
+fn for_ranking(deployment: &Deployment, typed: &[Cut]) -> Result<Vec<Side>, Error> {
+    let mut sides = together_and_apart(deployment);
+    for cut in typed {
+        deployment.split(sides[0].placement.clone(), std::slice::from_ref(cut))?;
+    }
+
+    let groups = deployment.smallest_groups();
+    if groups.iter().any(|group| group.len() > 1) {
+        sides[1].placement.mode = Mode::Groups;
+        sides[1].placement.groups = groups;
+    }
+    Ok(sides)
 }
 
 /// Returns the given placements, and the first of them with the split. Without any, the first is the current one without

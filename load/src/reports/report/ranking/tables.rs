@@ -3,7 +3,7 @@
 use cleave_report::document::{Cell, Section, Table, Tone};
 use cleave_report::format::{self, MeasuredChange, whole_percent};
 
-use crate::reports::ranking::{RankedCut, Ranking, StateKind};
+use crate::reports::ranking::{RankedCut, Ranking};
 use crate::reports::verdict::{Change, Judgement, Standing};
 
 const UNKNOWN: &str = "not known";
@@ -48,7 +48,6 @@ pub(super) fn cuts(ranking: &Ranking) -> Option<Section> {
 
     let mut table = Table::new(&COLUMNS);
     for (cut, judgement) in ranking.judged() {
-        let tables = cut.shared.iter().filter(|state| state.kind == StateKind::Table);
         let is_chosen = ranking.chosen().is_some_and(|chosen| chosen.cut == cut.cut);
         table.row([
             Cell::new(name(cut), if is_chosen { Tone::Strong } else { Tone::Plain }),
@@ -56,7 +55,7 @@ pub(super) fn cuts(ranking: &Ranking) -> Option<Section> {
             added(cut.cpu_time).into(),
             share(cut.cpu_share).into(),
             share(cut.surviving_share).into(),
-            tables.count().to_string().into(),
+            cut.shared.len().to_string().into(),
             standing(judgement),
         ]);
     }

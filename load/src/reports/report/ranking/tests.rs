@@ -76,7 +76,6 @@ fn report(cuts: Vec<RankedCut>) -> Report {
 fn with_three_cuts() -> Report {
     let mut pair = cut("cart+checkout", 0.3, 0.5);
     pair.shared = vec![SharedState {
-        kind: StateKind::Table,
         name: "shop.items".to_owned(),
         inside: vec!["cart".parse().unwrap()],
         outside: vec!["frontend".parse().unwrap()],

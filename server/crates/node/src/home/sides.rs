@@ -41,7 +41,21 @@ impl HomeSides {
         self.sides.lock().iter().find(|side| side.name == name).cloned()
     }
 
+    fn find_running(&self, name: &str) -> Result<Arc<Side>, ApiError> {
+        self.find(name).ok_or_else(|| {
+            ApiError::not_found(format!(
+                "the experiment has no side `{name}`; set an overlay with that name"
+            ))
+        })
+    }
+
     async fn set(&self, overlay: Overlay) -> Result<api::Side, ApiError> {
+        if overlay.ends {
+            let side = self.find_running(&overlay.side)?;
+            self.stop(&side).await;
+            return Ok(side.describe());
+        }
+
         let known = self.find(&overlay.side);
         if let Some(side) = known.as_ref().filter(|side| side.has_placement_of(&overlay)) {
             side.change(&overlay).await?;
@@ -58,10 +72,14 @@ impl HomeSides {
         self.sides.lock().push(Arc::clone(&side));
 
         if let Some(replaced) = known {
-            self.sides.lock().retain(|side| side.id != replaced.id);
-            replaced.stop().await;
+            self.stop(&replaced).await;
         }
         Ok(side.describe())
+    }
+
+    async fn stop(&self, side: &Side) {
+        self.sides.lock().retain(|other| other.id != side.id);
+        side.stop().await;
     }
 
     async fn stop_all(&self) {
@@ -87,12 +105,7 @@ impl ExperimentHost for HomeSides {
 
     fn side_figures(&self, query: SideFiguresQuery) -> BoxFuture<'_, Result<SideFigures, ApiError>> {
         Box::pin(async move {
-            let side = self.find(&query.side).ok_or_else(|| {
-                let name = &query.side;
-                ApiError::not_found(format!(
-                    "the experiment has no side `{name}`; set an overlay with that name"
-                ))
-            })?;
+            let side = self.find_running(&query.side)?;
             side.figures(&query).await
         })
     }

@@ -130,6 +130,9 @@ pub struct Overlay {
     /// Confines the processes on the home node's machine to cores, also after a restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cores: Option<CoreDivision>,
+    /// True ends the side before the lease ends. The other settings then have no effect.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ends: bool,
 }
 
 /// How the processes of a side share the `cores` of its figures. If it is empty, each may use all of them.

@@ -3,8 +3,30 @@
 //! Nothing is measured meanwhile, so it reads as little as it can: all sides at once, and without their memory. The reading
 //! after a round is also the one before the next. So the work that follows the last response of a round counts too.
 
+use cleave_load_generator::journal::Attempt;
 use cleave_load_generator::meter::Meter;
+use cleave_load_generator::open_loop::{OpenLoopPlan, turns};
 use futures_util::future::join_all;
+
+use crate::experiments::driver::{Driver, Outcome};
+use crate::node::server_stats::ServerStats;
+
+/// Sends one plan with a journal to each side, in turns. Returns the outcome of each, with its operations in the order of
+/// the schedule.
+pub(super) async fn take_turns(
+    plans: &[OpenLoopPlan],
+    meter: &mut RoundMeter<impl Meter<Reading = ServerStats>>,
+    driver: &Driver<'_>,
+) -> anyhow::Result<Vec<(Outcome, Vec<Attempt>)>> {
+    let outcomes = turns::run(plans, meter, driver.stop, driver.sink).await?;
+
+    let attempts = plans.iter().flat_map(|plan| &plan.journal).map(|journal| {
+        let mut attempts = Vec::new();
+        journal.read_into(&mut attempts);
+        attempts
+    });
+    Ok(outcomes.into_iter().zip(attempts).collect())
+}
 
 /// The meter of consecutive rounds. Nothing else may be sent between them.
 pub(super) struct RoundMeter<M: Meter> {

@@ -1,0 +1,281 @@
+//! Evaluates the rounds of a ranking: the figures of each cut so far, and the report.
+
+use std::collections::BTreeMap;
+
+use cleave_common::statistics::{Difference, LOOKS_MAX, Test, Verdict};
+use cleave_load_generator::progress::Event;
+use cleave_protocol::api::load_tests::LoadEstimate;
+use cleave_protocol::api::placement::{Mode, Placement};
+use cleave_protocol::{Cut, HandlerName};
+use cleave_report::format::{list, plural};
+
+use super::samples::Samples;
+use super::{Run, stopping};
+use crate::experiments::verify::contracts::calls_without_error_type;
+use crate::node::edges;
+use crate::reports::plan::{Measurement, RankingPlan, RunPlan};
+use crate::reports::ranking::{Obstacle, ObstacleKind, OperationChange, RankedCut, Ranking, SharedState};
+use crate::reports::report::{ComparedOperation, Comparison, PlacementResult, Report};
+use crate::statistics::statements::TracedStatements;
+
+/// Number of the last rounds whose traces are read.
+const TRACED_ROUNDS: usize = 2;
+/// Most functions that an obstacle names.
+const FUNCTIONS_NAMED_MAX: usize = 2;
+
+impl Run<'_> {
+    /// The run ends when its result is clear, so its intervals are those of several looks.
+    fn test(&self) -> Test {
+        Test {
+            looks: LOOKS_MAX,
+            ..Test::new(self.cuts.len())
+        }
+    }
+
+    /// Returns the figures of the rounds so far, with the cuts in the order of their sides.
+    pub(super) fn ranking(&self) -> Ranking {
+        Ranking {
+            base: self.sides[0].name.clone(),
+            cuts: (1..)
+                .zip(&self.cuts)
+                .map(|(side, cut)| self.ranked(side, cut))
+                .collect(),
+            ..Ranking::default()
+        }
+    }
+
+    fn ranked(&self, side: usize, cut: &Cut) -> RankedCut {
+        let (base, own) = self.samples(side);
+        let placement = Placement {
+            mode: Mode::Groups,
+            groups: vec![cut.handlers().to_vec()],
+            transport: self.sides[side].placement.transport,
+            ..Placement::default()
+        };
+
+        // The trials may have missed a call that only some values cause.
+        let is_affected = |(operation, time): &(usize, Difference)| {
+            self.survey.may_use(*operation, cut.handlers()) || time.verdict == Verdict::Longer
+        };
+        let change = |(operation, time): (usize, Difference)| OperationChange {
+            name: self.operations[operation].clone(),
+            time: time.into(),
+        };
+        let mut operations: Vec<_> = self
+            .operation_times(side)
+            .filter(is_affected)
+            .map(change)
+            .collect();
+        operations.sort_by(|a, b| b.time.added_ns.total_cmp(&a.time.added_ns));
+
+        RankedCut {
+            is_typed: self.rank.typed.contains(cut),
+            time: own.request_time(base, &self.mix, self.test()).map(Into::into),
+            operations,
+            cpu_time: own.added_cpu_time(base, &self.mix, self.test()).map(Into::into),
+            cpu_share: own.cpu_share(base, &self.mix).map(|share| share.value),
+            request_share: self.survey.request_share(cut.handlers()),
+            crossing_calls: self.survey.crossing_calls(cut.handlers()),
+            shared: shared_tables(&self.rounds.totals[0].statements, cut),
+            obstacles: self.added_failures(side).collect(),
+            ..RankedCut::new(cut.clone(), self.sides[side].name.clone(), placement)
+        }
+    }
+
+    /// Returns the samples of the monolith and those of a side.
+    fn samples(&self, side: usize) -> (&Samples, &Samples) {
+        (&self.rounds.samples[0], &self.rounds.samples[side])
+    }
+
+    fn operation_times(&self, side: usize) -> impl Iterator<Item = (usize, Difference)> {
+        let (base, own) = self.samples(side);
+        let time = move |operation| Some((operation, own.operation_time(base, operation, self.test())?));
+        (0..self.operations.len()).filter_map(time)
+    }
+
+    fn added_failures(&self, side: usize) -> impl Iterator<Item = Obstacle> {
+        let (base, own) = self.samples(side);
+        self.operations
+            .iter()
+            .enumerate()
+            .filter_map(move |(operation, name)| {
+                let (failed, performed) = own.added_failures(base, operation, self.test())?;
+                Some(Obstacle {
+                    kind: ObstacleKind::Failures,
+                    text: format!("\"{name}\" failed {failed} of {performed} times with this cut"),
+                })
+            })
+    }
+
+    /// Reports what each cut adds to its slowest operation, and returns true if the verdict can no longer change.
+    pub(super) fn look(&self) -> bool {
+        let ranking = self.ranking();
+        for (side, ranked) in (1..).zip(&ranking.cuts) {
+            if let Some(estimate) = self.estimate(side, ranked) {
+                (self.driver.sink)(&Event::Estimate(estimate));
+            }
+        }
+
+        let share_error = |side: usize| {
+            let (base, own) = self.samples(side);
+            let share = own.cpu_share(base, &self.mix);
+            share.map_or(0.0, |share| share.half_width(self.test().risk()))
+        };
+        let share_errors: Vec<f64> = (1..self.sides.len()).map(share_error).collect();
+        stopping::is_settled(&ranking, &share_errors)
+    }
+
+    fn estimate(&self, side: usize, ranked: &RankedCut) -> Option<LoadEstimate> {
+        let OperationChange { name, time } = ranked.slowest()?;
+        let operation = self.operations.iter().position(|other| other == name)?;
+        let (low, high) = time.interval_ns?;
+        let parts = self.rounds.samples[side].0.iter().map(|parts| parts[operation]);
+        Some(LoadEstimate {
+            operation: name.clone(),
+            placement: ranked.side.clone(),
+            base_ns: time.base_ns as u64,
+            added_ns: time.added_ns as i64,
+            interval_ns: (low as i64, high as i64),
+            pairs: parts.map(|part| part.performed - part.failed).sum(),
+        })
+    }
+
+    /// Reads the calls and the statements of a side from the traces of its last rounds.
+    pub(super) async fn read_calls(&mut self, side: usize) {
+        let api = self.rounds.sides.api(side);
+        let scenario = &self.rank.options.scenario;
+        let totals = &mut self.rounds.totals[side];
+        let first = totals
+            .periods
+            .len()
+            .saturating_sub(TRACED_ROUNDS * self.operations.len());
+
+        let periods = &totals.periods[first..];
+        match edges::read(&api, scenario, periods, edges::READ_MAX, &mut totals.statements).await {
+            Ok(calls) => totals.calls = Some(calls),
+            Err(error) => {
+                let note = format!("the calls between handlers could not be read: {error:#}");
+                self.driver.notes.push(note);
+            }
+        }
+    }
+
+    /// Names the functions across the cut of a side that cannot report a failed call, if there are any.
+    pub(super) async fn missing_error_types(&self, side: usize) -> anyhow::Result<Option<Obstacle>> {
+        let handlers = self.rounds.sides.api(side).handlers().await?;
+        let mut calls: Vec<String> = calls_without_error_type(&handlers)
+            .iter()
+            .map(|call| format!("`{call}`"))
+            .collect();
+        if calls.len() > FUNCTIONS_NAMED_MAX {
+            let others = calls.split_off(FUNCTIONS_NAMED_MAX).len() as u64;
+            calls.push(plural(others, "other function", "other functions"));
+        }
+
+        Ok((!calls.is_empty()).then(|| Obstacle {
+            kind: ObstacleKind::NoErrorType,
+            text: format!(
+                "A failed call of {} traps its caller, for lack of an error type",
+                list(&calls)
+            ),
+        }))
+    }
+
+    /// Returns the report without its ranking.
+    pub(super) fn report(&self) -> Report {
+        let totals = &self.rounds.totals;
+        let plan = RankingPlan {
+            sides: self.sides.clone(),
+        };
+        let plan = RunPlan::new(&self.rank.options, Measurement::Ranking(plan));
+
+        let mut report = Report {
+            rate_per_s: totals[0].per_second(totals[0].due.requests),
+            rounds: self.rounds.count(),
+            block_seconds: totals[0].seconds / totals[0].periods.len() as f64,
+            placements: (0..totals.len()).map(|side| self.result(side)).collect(),
+            comparisons: (1..totals.len()).map(|side| self.comparison(side)).collect(),
+            ..self.driver.report(plan, totals)
+        };
+        report.use_medians_of_rounds();
+        report
+    }
+
+    /// Returns the results of a side, with the CPU times of the scenario's mix.
+    fn result(&self, side: usize) -> PlacementResult {
+        let mut result = PlacementResult::new(&self.rounds.totals[side], &self.operations);
+        // Each part has another operation, so their sequence says nothing about time.
+        result.timeline.clear();
+        result.blocks.clear();
+
+        let cpu_time = self.rounds.samples[side].cpu_time(&self.mix);
+        result.cpu_seconds_per_request = cpu_time.map(|time| time.all_ns / 1e9);
+        for service in &mut result.services {
+            let is_moved = |handler: &HandlerName| !self.sides[side].process_of(handler).is_empty();
+            let is_cut = service.handlers.iter().any(is_moved);
+            let own_ns = cpu_time.map(|time| if is_cut { time.cut_ns } else { time.all_ns - time.cut_ns });
+            service.cpu_seconds_per_request = own_ns.map(|ns| ns / 1e9);
+        }
+        result
+    }
+
+    fn comparison(&self, side: usize) -> Comparison {
+        let mut comparison = Comparison::between(&self.rounds.totals[0], &self.rounds.totals[side]);
+        let compared = self
+            .operation_times(side)
+            .map(|(operation, time)| ComparedOperation {
+                name: self.operations[operation].clone(),
+                metric: comparison.metric_of("p50", time, self.rounds.count()),
+                earlier_differences: Vec::new(),
+            });
+        comparison.operations = compared.collect();
+        comparison
+    }
+}
+
+/// Returns the tables that handlers on both sides of a cut use.
+fn shared_tables(statements: &TracedStatements, cut: &Cut) -> Vec<SharedState> {
+    let shared = statements.tables().filter_map(|table| {
+        let mut by_side: BTreeMap<bool, Vec<HandlerName>> = BTreeMap::new();
+        for user in &table.users {
+            let users = by_side.entry(cut.contains(&user.handler)).or_default();
+            users.push(user.handler.clone());
+        }
+
+        Some(SharedState {
+            name: format!("{}.{}", table.database, table.table),
+            inside: by_side.remove(&true)?,
+            outside: by_side.remove(&false)?,
+            is_written: table.users.iter().any(|user| user.writes),
+        })
+    });
+    shared.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::survey::Survey;
+    use super::super::survey::tests::{names, request, writes};
+    use super::*;
+
+    #[test]
+    fn table_is_shared_only_if_the_cut_separates_its_users() {
+        let trial = vec![request(&[
+            writes("orders", "items"),
+            writes("stock", "items"),
+            writes("stock", "bins"),
+        ])];
+        let statements = Survey::new(&[1.0], &[vec![trial]]).statements;
+        let shared = |cut: &str| shared_tables(&statements, &cut.parse().unwrap());
+
+        let items = SharedState {
+            name: "shop.items".to_owned(),
+            inside: names("stock"),
+            outside: names("orders"),
+            is_written: true,
+        };
+        assert_eq!(shared("stock"), [items]);
+        assert_eq!(shared("orders+stock"), []);
+        assert_eq!(shared("web"), []);
+    }
+}

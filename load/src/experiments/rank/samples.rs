@@ -1,0 +1,268 @@
+//! `Samples`: what one side has done with each operation in each round, and its figures for the scenario's mix. Pure.
+//!
+//! `mix` says how often each operation runs for one request of the scenario.
+
+use std::time::Duration;
+
+use cleave_common::statistics::{Difference, Estimate, Test, median};
+use cleave_load_generator::journal::Attempt;
+use cleave_load_generator::recorder::nanos;
+use cleave_load_model::scenario::Scenario;
+
+use crate::statistics::rounds::without;
+
+/// The parts of each round, by index of the operation.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Samples(pub(super) Vec<Vec<Part>>);
+
+/// What a side has done with one operation in one round.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Part {
+    pub(super) performed: u64,
+    pub(super) failed: u64,
+    pub(super) succeeded_requests: u64,
+    /// Median time of those that have succeeded.
+    pub(super) median_ns: Option<f64>,
+    pub(super) cpu_time: Option<CpuTime>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(super) struct CpuTime {
+    /// Of all processes of the side.
+    pub(super) all_ns: f64,
+    /// Of the process of its cut.
+    pub(super) cut_ns: f64,
+}
+
+pub(super) fn mix(scenario: &Scenario) -> Vec<f64> {
+    let weights = || {
+        scenario
+            .operations
+            .iter()
+            .map(|operation| f64::from(operation.weight))
+    };
+    let requests = weights().sum::<f64>() * scenario.mean_steps();
+    weights().map(|weight| weight / requests).collect()
+}
+
+/// Returns the times of the attempts that have succeeded.
+pub(super) fn times(attempts: &[Attempt]) -> Vec<Duration> {
+    let succeeded = attempts.iter().filter(|attempt| attempt.failure.is_none());
+    succeeded
+        .map(|attempt| attempt.ended.saturating_duration_since(attempt.began))
+        .collect()
+}
+
+impl Part {
+    pub(super) fn new(attempts: &[Attempt], cpu_time: Option<CpuTime>) -> Self {
+        let mut times_ns: Vec<u64> = times(attempts).into_iter().map(nanos).collect();
+        Self {
+            performed: attempts.len() as u64,
+            failed: (attempts.len() - times_ns.len()) as u64,
+            succeeded_requests: attempts.iter().map(|attempt| attempt.succeeded as u64).sum(),
+            median_ns: (!times_ns.is_empty()).then(|| median(&mut times_ns) as f64),
+            cpu_time,
+        }
+    }
+}
+
+impl Samples {
+    /// Compares the median time of an operation with that of the base.
+    pub(super) fn operation_time(&self, base: &Self, operation: usize, test: Test) -> Option<Difference> {
+        self.compare_rounds(base, test, |parts| parts[operation].median_ns)
+    }
+
+    /// Compares the time of a request with that of the base.
+    pub(super) fn request_time(&self, base: &Self, mix: &[f64], test: Test) -> Option<Difference> {
+        self.compare_rounds(base, test, |parts| {
+            let weighted = parts.iter().zip(mix);
+            weighted
+                .map(|(part, weight)| Some(weight * part.median_ns?))
+                .sum()
+        })
+    }
+
+    fn compare_rounds(
+        &self,
+        base: &Self,
+        test: Test,
+        time: impl Fn(&[Part]) -> Option<f64>,
+    ) -> Option<Difference> {
+        let rounds = base.0.iter().zip(&self.0);
+        let pairs: Vec<(f64, f64)> = rounds
+            .filter_map(|(base, own)| time(base).zip(time(own)))
+            .collect();
+        (!pairs.is_empty()).then(|| Difference::of_rounds(&pairs, test))
+    }
+
+    /// Returns the CPU time of a request, if it is known for every part.
+    pub(super) fn cpu_time(&self, mix: &[f64]) -> Option<CpuTime> {
+        self.cpu_time_without(mix, None)
+    }
+
+    fn cpu_time_without(&self, mix: &[f64], omitted: Option<usize>) -> Option<CpuTime> {
+        Some(CpuTime {
+            all_ns: self.per_request(mix, omitted, |part| Some(part.cpu_time?.all_ns))?,
+            cut_ns: self.per_request(mix, omitted, |part| Some(part.cpu_time?.cut_ns))?,
+        })
+    }
+
+    /// Returns the CPU times of the base and of this side, without one round.
+    fn cpu_times(&self, base: &Self, mix: &[f64], omitted: Option<usize>) -> Option<(f64, CpuTime)> {
+        let base_ns = base.cpu_time_without(mix, omitted)?.all_ns;
+        (base_ns > 0.0).then_some((base_ns, self.cpu_time_without(mix, omitted)?))
+    }
+
+    /// Compares the CPU time of a request with that of the base.
+    pub(super) fn added_cpu_time(&self, base: &Self, mix: &[f64], test: Test) -> Option<Difference> {
+        let all = self.cpu_times(base, mix, None)?;
+        Some(Difference::of_sums(self.0.len(), test, |omitted| {
+            let (base_ns, own) = self.cpu_times(base, mix, omitted).unwrap_or(all);
+            (base_ns, own.all_ns)
+        }))
+    }
+
+    /// Estimates the share of the cut's handlers in the CPU time of the base.
+    ///
+    /// Their process also pays for its end of the remote calls, which is half of what the split adds. A split saves no
+    /// work, so less CPU time than in the base is noise.
+    pub(super) fn cpu_share(&self, base: &Self, mix: &[f64]) -> Option<Estimate> {
+        let all = self.cpu_times(base, mix, None)?;
+        Estimate::jackknife(self.0.len(), |omitted| {
+            let (base_ns, own) = self.cpu_times(base, mix, omitted).unwrap_or(all);
+            let added_ns = (own.all_ns - base_ns).max(0.0);
+            let work_ns = (own.all_ns - added_ns).max(1.0);
+            ((own.cut_ns - added_ns / 2.0) / work_ns).clamp(0.0, 1.0)
+        })
+    }
+
+    /// Returns the requests that have succeeded here, as a share of those that succeed in the `usual` samples.
+    pub(super) fn surviving_share(&self, usual: &Self, mix: &[f64]) -> Option<f64> {
+        let successes =
+            |samples: &Self| samples.per_request(mix, None, |part| Some(part.succeeded_requests as f64));
+        let usual = successes(usual).filter(|usual| *usual > 0.0)?;
+        Some((successes(self)? / usual).min(1.0))
+    }
+
+    /// Returns how often an operation has failed, and how often it was performed, if it fails clearly more often than
+    /// in the base.
+    pub(super) fn added_failures(&self, base: &Self, operation: usize, test: Test) -> Option<(u64, u64)> {
+        let count = |samples: &Self| -> (u64, u64) {
+            let parts = || samples.0.iter().map(|parts| parts[operation]);
+            (
+                parts().map(|part| part.failed).sum(),
+                parts().map(|part| part.performed).sum(),
+            )
+        };
+        let [own, usual] = [self, base].map(count);
+
+        let added = Estimate::share(own.0, own.1).minus(Estimate::share(usual.0, usual.1));
+        (added.interval(test.verdict_risk()).0 > 0.0).then_some(own)
+    }
+
+    /// Weights the average of a sum for each operation by the mix.
+    fn per_request(
+        &self,
+        mix: &[f64],
+        omitted: Option<usize>,
+        sum: impl Fn(&Part) -> Option<f64>,
+    ) -> Option<f64> {
+        let rounds: Vec<&Vec<Part>> = without(&Vec::from_iter(&self.0), omitted);
+        let weighted = mix.iter().enumerate().map(|(operation, weight)| {
+            let parts = || rounds.iter().map(|parts| &parts[operation]);
+            let performed: u64 = parts().map(|part| part.performed).sum();
+            let total: f64 = parts().map(&sum).sum::<Option<f64>>()?;
+            (performed > 0).then(|| weight * total / performed as f64)
+        });
+        weighted.sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cleave_load_generator::test_server::shop_scenario;
+
+    use super::*;
+
+    /// A frequent operation and a rare one.
+    const MIX: [f64; 2] = [0.9375, 0.0625];
+
+    /// Returns a part in which each operation takes this time and these CPU times.
+    fn part(performed: u64, time_ns: f64, all_ns: f64, cut_ns: f64) -> Part {
+        Part {
+            performed,
+            failed: 0,
+            succeeded_requests: performed,
+            median_ns: Some(time_ns),
+            cpu_time: Some(CpuTime {
+                all_ns: all_ns * performed as f64,
+                cut_ns: cut_ns * performed as f64,
+            }),
+        }
+    }
+
+    fn monolith() -> Samples {
+        Samples(vec![
+            vec![part(4, 16.0, 16.0, 0.0), part(1, 400.0, 400.0, 0.0)];
+            6
+        ])
+    }
+
+    /// The cut has 320 ns of the rare operation, and each end of its call takes 32 ns.
+    fn split() -> Samples {
+        Samples(vec![
+            vec![part(4, 16.0, 16.0, 0.0), part(1, 480.0, 464.0, 352.0)];
+            6
+        ])
+    }
+
+    fn values(difference: Option<Difference>) -> (f64, f64) {
+        difference.map(|found| (found.base, found.other)).unwrap()
+    }
+
+    #[test]
+    fn figures_describe_the_mix_of_the_scenario_and_not_that_of_the_run() {
+        let (base, split, test) = (monolith(), split(), Test::new(1));
+        assert_eq!(values(split.request_time(&base, &MIX, test)), (40.0, 45.0));
+        assert_eq!(values(split.operation_time(&base, 1, test)), (400.0, 480.0));
+        assert_eq!(values(split.added_cpu_time(&base, &MIX, test)), (40.0, 44.0));
+        assert_eq!(split.cpu_share(&base, &MIX).unwrap().value, 0.5);
+    }
+
+    #[test]
+    fn part_without_cpu_time_leaves_it_unknown() {
+        let mut split = split();
+        split.0[3][0].cpu_time = None;
+        assert_eq!(split.added_cpu_time(&monolith(), &MIX, Test::new(1)), None);
+        assert_eq!(split.cpu_share(&monolith(), &MIX), None);
+    }
+
+    #[test]
+    fn failures_count_by_the_mix_and_only_if_they_are_clear() {
+        let failed = Part {
+            performed: 1,
+            failed: 1,
+            ..Part::default()
+        };
+        let killed = Samples(vec![vec![part(4, 16.0, 0.0, 0.0), failed]]);
+        assert_eq!(killed.surviving_share(&split(), &MIX), Some(0.9375));
+
+        let mut split = split();
+        split.0[0][1] = failed;
+        assert_eq!(split.added_failures(&monolith(), 1, Test::new(8)), None);
+        split.0.iter_mut().for_each(|parts| parts[1] = failed);
+        assert_eq!(split.added_failures(&monolith(), 1, Test::new(8)), Some((6, 6)));
+        assert_eq!(split.request_time(&monolith(), &MIX, Test::new(1)), None);
+    }
+
+    #[test]
+    fn operation_of_two_steps_is_two_requests_of_the_mix() {
+        let runs_in_22_requests = mix(&shop_scenario())
+            .into_iter()
+            .map(|runs| (runs * 22.0 * 1e6).round() / 1e6);
+        assert_eq!(
+            runs_in_22_requests.collect::<Vec<_>>(),
+            [1.0, 2.0, 10.0, 2.0, 3.0, 1.0]
+        );
+    }
+}

@@ -1,0 +1,218 @@
+//! `Survey`: what the traces of the monolith say about its handlers, for a request of the scenario's mix. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use cleave_protocol::{HandlerName, SpanKind, Transport};
+
+use crate::experiments::traced_trials::{RequestTraces, TracedTrial};
+use crate::statistics::statements::{LOOP_MIN, TracedStatements};
+
+pub(super) type Handlers = BTreeSet<HandlerName>;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Survey {
+    /// Time for which each handler runs. It stands in for the CPU time, which only a process of its own shows.
+    pub(super) work_ns: BTreeMap<HandlerName, f64>,
+    /// Number of calls by caller and callee. Queued calls count as 0, because nobody waits for them.
+    pub(super) calls: BTreeMap<(HandlerName, HandlerName), f64>,
+    /// Pairs of handlers between which one request makes many calls.
+    pub(super) chatty_pairs: BTreeSet<Handlers>,
+    /// Handlers at which requests arrive.
+    pub(super) entries: Handlers,
+    /// Average time for which all handlers run for each operation, also for its messages.
+    pub(super) operation_work: Vec<Duration>,
+    pub(super) statements: TracedStatements,
+    requests: Vec<Request>,
+}
+
+/// One traced request.
+#[derive(Debug, Clone)]
+struct Request {
+    operation: usize,
+    /// Share of the scenario's requests for which it stands.
+    weight: f64,
+    handlers: Handlers,
+}
+
+impl Survey {
+    /// `mix` says how often each operation runs for one request of the scenario.
+    pub(super) fn new(mix: &[f64], trials: &[Vec<TracedTrial>]) -> Self {
+        let mut survey = Self::default();
+        for (operation, trials) in trials.iter().enumerate() {
+            let count = trials.len().max(1) as u64;
+            let mut work_ns = 0;
+            for traces in trials.iter().flatten() {
+                work_ns += survey.add(operation, mix[operation] / count as f64, traces);
+            }
+            survey.operation_work.push(Duration::from_nanos(work_ns / count));
+        }
+        survey
+    }
+
+    /// Adds one request, and returns the time for which its handlers have run.
+    fn add(&mut self, operation: usize, weight: f64, traces: &RequestTraces) -> u64 {
+        let rows = traces.all().flat_map(|trace| &trace.spans);
+        let mut handlers = Handlers::new();
+        let mut counts: BTreeMap<Handlers, usize> = BTreeMap::new();
+        let mut work_ns = 0;
+        for row in rows.filter(|row| !row.span.handler.is_reserved()) {
+            let span = &row.span;
+            if handlers.is_empty() {
+                self.entries.insert(span.handler.clone());
+            }
+            handlers.insert(span.handler.clone());
+
+            let own_ns = if span.kind == SpanKind::Client { 0 } else { row.self_ns };
+            *self.work_ns.entry(span.handler.clone()).or_default() += weight * own_ns as f64;
+            work_ns += own_ns;
+
+            let is_callee = |peer: &&HandlerName| !peer.is_reserved() && **peer != span.handler;
+            if let (SpanKind::Client, Some(callee)) = (span.kind, span.peer.as_ref().filter(is_callee)) {
+                let edge = (span.handler.clone(), callee.clone());
+                let calls = self.calls.entry(edge.clone()).or_default();
+                if span.transport != Some(Transport::Queue) {
+                    *calls += weight;
+                    *counts.entry([edge.0, edge.1].into()).or_default() += 1;
+                }
+                // The callee of a queued call is known before its consumer has run.
+                self.work_ns.entry(callee.clone()).or_default();
+                handlers.insert(callee.clone());
+            }
+        }
+
+        counts.retain(|_, count| *count >= LOOP_MIN);
+        self.chatty_pairs.extend(counts.into_keys());
+        self.statements.add_request(&traces.request, &traces.messages);
+        self.requests.push(Request {
+            operation,
+            weight,
+            handlers,
+        });
+        work_ns
+    }
+
+    /// Returns the handlers that the requests use.
+    pub(super) fn reached(&self) -> Handlers {
+        self.work_ns.keys().cloned().collect()
+    }
+
+    pub(super) fn is_traced(&self, operation: usize) -> bool {
+        self.requests.iter().any(|request| request.operation == operation)
+    }
+
+    /// Returns true if an operation uses one of these handlers, or if that is unknown.
+    pub(super) fn may_use(&self, operation: usize, handlers: &[HandlerName]) -> bool {
+        let mut own = self
+            .requests
+            .iter()
+            .filter(|request| request.operation == operation);
+        !self.is_traced(operation) || own.any(|request| request.uses(handlers))
+    }
+
+    /// Returns the share of the requests that use one of these handlers.
+    pub(super) fn request_share(&self, handlers: &[HandlerName]) -> f64 {
+        let weights = self.requests.iter();
+        share(weights.map(|request| (request.weight, request.uses(handlers))))
+    }
+
+    /// Returns the share of these handlers in the time for which all run.
+    pub(super) fn work_share(&self, handlers: &[HandlerName]) -> f64 {
+        share(
+            self.work_ns
+                .iter()
+                .map(|(name, ns)| (*ns, handlers.contains(name))),
+        )
+    }
+
+    /// Returns the number of calls of a request between these handlers and the others.
+    pub(super) fn crossing_calls(&self, handlers: &[HandlerName]) -> f64 {
+        let edges = self.calls.iter();
+        let crossing =
+            edges.filter(|((caller, callee), _)| handlers.contains(caller) != handlers.contains(callee));
+        crossing.fold(0.0, |sum, (_, calls)| sum + calls)
+    }
+}
+
+impl Request {
+    fn uses(&self, handlers: &[HandlerName]) -> bool {
+        handlers.iter().any(|handler| self.handlers.contains(handler))
+    }
+}
+
+/// Returns the share of those values that count.
+fn share(values: impl Iterator<Item = (f64, bool)>) -> f64 {
+    let mut all = 0.0;
+    let mut counted = 0.0;
+    for (value, counts) in values {
+        all += value;
+        counted += if counts { value } else { 0.0 };
+    }
+    if all > 0.0 { counted / all } else { 0.0 }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use cleave_load_generator::test_server::traces::{call, trace};
+    use cleave_protocol::api::traces::SpanRow;
+    use cleave_protocol::external::DB_TABLES_WRITTEN;
+    use cleave_protocol::span::Value;
+
+    use super::*;
+
+    pub fn names(text: &str) -> Vec<HandlerName> {
+        text.split('+').map(|name| name.parse().unwrap()).collect()
+    }
+
+    /// Returns the spans of one call in which the callee runs so long.
+    pub fn called(caller: &str, callee: &str, work_ns: u64) -> Vec<SpanRow> {
+        let mut served = call(callee, caller, Transport::Direct, work_ns);
+        served.span.kind = SpanKind::Server;
+        vec![call(caller, callee, Transport::Direct, 1), served]
+    }
+
+    pub fn writes(handler: &str, table: &str) -> Vec<SpanRow> {
+        let mut statement = call(handler, "db:shop", Transport::External, 1);
+        statement.span.attributes = vec![(DB_TABLES_WRITTEN.into(), Value::Text(table.into()))];
+        vec![statement]
+    }
+
+    /// Returns a request to `web`, which runs for 100 ns beside these calls.
+    pub fn request(calls: &[Vec<SpanRow>]) -> RequestTraces {
+        RequestTraces {
+            request: trace([called("ingress", "web", 100), calls.concat()].concat()),
+            messages: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn figures_follow_the_mix_and_not_the_number_of_trials() {
+        let page = vec![request(&[called("web", "prices", 100)])];
+        let report = vec![request(&[called("web", "reports", 1_400)])];
+        let survey = Survey::new(&[0.75, 0.25], &[vec![page], vec![report; 4]]);
+
+        // A request takes 100 ns in web, 75 in prices and 350 in reports.
+        assert_eq!(survey.work_share(&names("reports")), 350.0 / 525.0);
+        assert_eq!(survey.request_share(&names("reports")), 0.25);
+        assert_eq!(survey.crossing_calls(&names("prices")), 0.75);
+        assert_eq!(survey.crossing_calls(&names("prices+web")), 0.25);
+        assert_eq!(survey.operation_work, [200, 1_500].map(Duration::from_nanos));
+        assert_eq!(survey.entries, Handlers::from_iter(names("web")));
+    }
+
+    #[test]
+    fn work_of_a_message_counts_but_its_call_does_not_cross() {
+        let mut order = request(&[vec![call("web", "email", Transport::Queue, 1)]]);
+        order.messages.push(trace(called("queue", "email", 300)));
+        let survey = Survey::new(&[0.5, 0.5], &[vec![vec![order]], Vec::new()]);
+
+        let email = names("email");
+        assert_eq!(
+            (survey.work_share(&email), survey.crossing_calls(&email)),
+            (0.75, 0.0)
+        );
+        assert_eq!(survey.operation_work[0], Duration::from_nanos(400));
+        assert!(!survey.may_use(0, &names("ad")));
+        assert!(survey.may_use(1, &names("ad")), "it has no trace");
+    }
+}
