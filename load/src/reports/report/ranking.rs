@@ -25,7 +25,13 @@ pub(super) fn sentences(report: &Report, ranking: &Ranking) -> Vec<String> {
     };
 
     let mut sentences = vec![verdict];
-    sentences.extend(report.resilience.as_ref().map(FaultReport::verdict));
+    sentences.extend(
+        report
+            .resilience
+            .iter()
+            .map(FaultReport::brief)
+            .filter(|text| !text.is_empty()),
+    );
     if let Some(sizes) = &report.sizes {
         sentences.extend(sizes.sentence());
         sentences.extend(services_sentence(sizes));

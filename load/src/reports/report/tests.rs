@@ -118,6 +118,7 @@ pub(crate) fn placement(name: &str) -> PlacementResult {
             .to_vec(),
         calls: Some(calls(&[("catalog", 2_000), ("cart", 1_000)])),
         loops: Vec::new(),
+        services: Vec::new(),
         queries: None,
         parts: None,
         blocks: vec![BlockStats {
@@ -184,6 +185,8 @@ pub(crate) fn comparison() -> Report {
         changes: Vec::new(),
         resilience: None,
         scale: None,
+        sizes: None,
+        ranking: None,
         schema: SCHEMA,
         run: None,
         scenario: "shop".to_owned(),
