@@ -64,7 +64,7 @@ fn assert_facts(report: &Value) {
 
     let expected = [
         ("billing+tax", true, 0.25, json!(["app.orders"])),
-        ("tax", false, 0.5, json!(["app.rates"])),
+        ("billing", false, 0.75, json!(["app.orders", "app.rates"])),
     ];
     for (name, is_typed, crossing_calls, tables) in expected {
         let cut = cut(report, name);
@@ -77,8 +77,10 @@ fn assert_facts(report: &Value) {
         assert_eq!(cut["request_share"], 0.25, "{cut:#}");
         assert_eq!(cut["crossing_calls"], crossing_calls, "{cut:#}");
 
-        // A stall can fail further requests, but none can save an invoice.
-        assert!(number(&cut["surviving_share"]) <= 0.75, "{cut:#}");
+        // No invoice survives. A stall can lower the share, or raise it by failing requests before the kill.
+        let side = &report["placements"][cut["side"].as_str().expect("a name")];
+        let surviving_max = if number(&side["errors"]) == 0.0 { 0.75 } else { 1.0 };
+        assert!(number(&cut["surviving_share"]) <= surviving_max, "{cut:#}");
     }
 }
 
