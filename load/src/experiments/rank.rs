@@ -332,3 +332,6 @@ fn left_out(survey: &Survey, deployed: &[HandlerName], cuts: &[Cut]) -> Vec<Left
         })
         .collect()
 }
+
+#[cfg(test)]
+mod tests;

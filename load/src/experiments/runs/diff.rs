@@ -115,15 +115,34 @@ impl Baseline {
         Ok(())
     }
 
+    /// Fails if one of the runs is a ranking.
+    pub fn refuse_rankings(&self) -> Result<(), InvalidInput> {
+        self.runs
+            .iter()
+            .try_for_each(|run| refuse_ranking(run, &self.name))
+    }
+
     /// Returns the newest run.
     pub fn newest(&self) -> &Report {
         self.runs.first().expect("a baseline has at least one run")
     }
 }
 
+fn refuse_ranking(run: &Report, name: &str) -> Result<(), InvalidInput> {
+    match run.ranking {
+        Some(_) => Err(invalid!(
+            "{name} is a ranking, which chooses its own cuts and load; to follow one cut, measure it with --split alone"
+        )),
+        None => Ok(()),
+    }
+}
+
 impl RunDiff {
     /// Compares a run with a baseline. Fails if they have no placement in common.
     pub fn new(baseline: &Baseline, run: &Report) -> Result<Self, InvalidInput> {
+        baseline.refuse_rankings()?;
+        refuse_ranking(run, "this run")?;
+
         let pairs = pairs(baseline, run);
         if pairs.is_empty() {
             let names = |run: &Report| {

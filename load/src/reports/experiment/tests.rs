@@ -66,6 +66,36 @@ fn contradictions_and_options_without_effect_are_refused() {
 }
 
 #[test]
+fn ranking_refuses_what_it_chooses_itself() {
+    let rank = json!({"rank": true, "split": ["ad+cart"], "delay": "1ms"});
+    let accepted = json!({"sides": rank, "size_for_per_s": 100.0, "load": {"duration_ns": 1}});
+    assert_eq!(experiment(accepted).check(), Ok(()));
+
+    for (refused, reason) in [
+        (
+            json!({"sides": rank, "checks": {"baseline": "last"}}),
+            "--baseline, because",
+        ),
+        (
+            json!({"sides": rank, "load": {"rates_per_s": [5.0]}}),
+            "--size-for names",
+        ),
+        (json!({"sides": rank, "faults": {}}), "--faults, because"),
+        (
+            json!({"sides": {"rank": true, "named": together_and_apart()}}),
+            "--compare",
+        ),
+        (
+            json!({"sides": {"rank": true, "split": vec!["ad"; 9]}}),
+            "at most 8 cuts",
+        ),
+    ] {
+        let error = experiment(refused).check().unwrap_err();
+        assert!(error.reason.contains(reason), "{reason}: {error}");
+    }
+}
+
+#[test]
 fn baseline_completes_all_that_is_left_open() {
     let earlier = experiment(json!({
         "load": {"duration_ns": 5, "warmup_ns": 3, "arrivals": "constant", "users": 9},

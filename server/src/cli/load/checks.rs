@@ -99,11 +99,7 @@ impl Execution {
 
         let found = find_baseline(selector, checks.tolerance, &self.output.saving.folder);
         let baseline = found.map_err(Error::usage)?;
-        if baseline.newest().ranking.is_some() {
-            return Err(usage!(
-                "`{selector}` is a ranking, which cannot be a baseline; store a run of one cut with --split alone"
-            ));
-        }
+        baseline.refuse_rankings()?;
         if self.repeated.is_none() {
             self.experiment.complete_from(baseline.newest());
         }

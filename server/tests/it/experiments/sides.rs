@@ -46,6 +46,23 @@ pub(super) fn call(home: &Home, ingress: &Client, (owner, function): (&str, &str
 }
 
 #[test]
+fn side_can_end_before_its_lease() {
+    let home = Home::shop().start();
+    let lease = TestLease::begin(&home);
+    let [kept, ended] = ["kept", "ended"].map(|name| lease.set_overlay(&json!({"side": name})));
+
+    let ending = json!({"side": "ended", "ends": true});
+    lease.try_overlay(&ending).expect::<Side>();
+    lease.wait_until("the end of its process", || {
+        !children_of(home.pid()).contains(&pids(&ended)[0])
+    });
+
+    let is_served = |side: &Side| status(&home.ingress.of_side(side), "/cart") == 200;
+    assert_eq!([&kept, &ended].map(is_served), [true, false]);
+    assert_eq!(lease.try_overlay(&ending).status, 404);
+}
+
+#[test]
 fn fault_and_kill_stay_in_their_side_and_no_process_outlives_the_lease() {
     let home = Home::shop().start();
     let placement = home.place(&json!({"mode": "groups", "groups": [["cart"]]}));

@@ -79,6 +79,22 @@ fn changes(diff: &RunDiff) -> Vec<Change> {
 }
 
 #[test]
+fn ranking_is_compared_with_no_other_run() {
+    let ranking = Report {
+        ranking: Some(Box::default()),
+        ..run(1.0)
+    };
+    let reason = |earlier: &Report, later| {
+        RunDiff::new(&baseline(vec![earlier.clone()]), later)
+            .unwrap_err()
+            .reason
+    };
+    let plain = run(1.0);
+    assert!(reason(&ranking, &plain).starts_with("run 1 is a ranking"));
+    assert!(reason(&plain, &ranking).starts_with("this run is a ranking"));
+}
+
+#[test]
 fn run_that_sheds_requests_is_no_improvement() {
     let before = baseline(vec![run(10.0)]);
     let mut fast = run(1.0);
