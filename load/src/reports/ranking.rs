@@ -184,7 +184,7 @@ impl RankedCut {
         let transport = self
             .placement
             .transport
-            .map(|transport| format!(" --transport {transport}"));
+            .map(|transport| format!(" --transport {}", transport.as_str()));
         format!(
             "cleave place together --split {}{}",
             self.cut,
