@@ -105,7 +105,7 @@ fn keeps_the_requests_of_earlier_placements(home: &Home) {
     wait_for("the placement in the event log", || {
         is_estimated("cart")
             .then_some(())
-            .ok_or("no request is estimated".to_owned())
+            .ok_or_else(|| "no request is estimated".to_owned())
     });
     home.place(&json!({"mode": "together"}));
     assert!(!is_estimated("catalog"));
