@@ -203,7 +203,7 @@ impl Run<'_> {
     async fn measure_all(&self, focus: Option<&Focus>) -> anyhow::Result<()> {
         self.inject_all().await?;
         if self.plan.kinds.contains(&FaultKind::Busy) {
-            Box::pin(self.make_all_busy(focus)).await?;
+            self.make_all_busy(focus).await?;
         }
         Ok(())
     }

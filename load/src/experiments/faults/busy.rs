@@ -44,7 +44,8 @@ impl Run<'_> {
         );
 
         for split in splits {
-            let Some(measured) = self.driver.stop.or_stopped(self.make_busy(&split, known)).await else {
+            let measuring = Box::pin(self.make_busy(&split, known));
+            let Some(measured) = self.driver.stop.or_stopped(measuring).await else {
                 break;
             };
             if !self.lease.is_undisturbed().await || self.driver.stop.is_stopped() {
