@@ -1,6 +1,7 @@
-//! "Measure again": repeats the run of the open report, and then shows what has changed.
+//! "Measure again": repeats the run of the open report, and then shows what has changed, or the new ranking.
 
 use cleave_protocol::api::endpoints;
+use cleave_protocol::api::load_runs::LoadRun;
 use cleave_protocol::api::load_tests::LoadTestRequest;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -41,14 +42,18 @@ impl MeasureAgain {
     /// Serves the requests while the report of `run` is open. Returns the progress of a repetition, or its error.
     pub(super) fn follow(self, run: u32, test: CurrentTest) -> AnyView {
         let started = RwSignal::new(None);
+        let is_ranking = StoredValue::new(false);
         let is_requested = Memo::new(move |_| self.0.get());
         Effect::new(move |_| {
             if is_requested.get() {
                 spawn_local(async move {
                     progress::end_if(|test| test.is_traffic || test.run == Some(run)).await;
+                    // If the runs cannot be read, the repetition fails too and names the reason.
+                    let stored = stored_run(run).await.unwrap_or_default();
+                    let _ = is_ranking.try_set_value(stored.verdict.is_some());
                     let request = LoadTestRequest {
                         repeat: Some(run),
-                        name: name_of(run).await,
+                        name: stored.name,
                         ..LoadTestRequest::default()
                     };
                     let _ = started.try_set(Some(progress::start(test, &request).await));
@@ -62,9 +67,14 @@ impl MeasureAgain {
         let navigation = navigation();
         Effect::new(move |_| {
             if let Some(later) = test.and_then(|test| test.run).filter(|_| is_own.get()) {
-                navigation.go(&Route::LoadDiff {
-                    run: later,
-                    baseline: run,
+                // Two rankings can have other cuts, so they have no difference.
+                navigation.go(&if is_ranking.get_value() {
+                    Route::Load(Some(later))
+                } else {
+                    Route::LoadDiff {
+                        run: later,
+                        baseline: run,
+                    }
                 });
             }
         });
@@ -78,8 +88,8 @@ impl MeasureAgain {
     }
 }
 
-/// Returns the name of a stored run. If the runs cannot be read, the repetition fails too and names the reason.
-async fn name_of(run: u32) -> Option<String> {
+/// Returns the entry of a run in the list of all, if that can be read.
+pub(super) async fn stored_run(run: u32) -> Option<LoadRun> {
     let runs = api::fetch(&endpoints::LOAD_RUNS).await.ok()?.items;
-    runs.into_iter().find(|stored| stored.id == run)?.name
+    runs.into_iter().find(|stored| stored.id == run)
 }

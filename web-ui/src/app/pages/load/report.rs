@@ -11,7 +11,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use super::progress::{self, CurrentTest};
-use super::repetition::MeasureAgain;
+use super::repetition::{MeasureAgain, stored_run};
 use crate::app::components::report_frame::report_frame;
 use crate::app::components::{async_state, badges, confirm};
 use crate::app::live::{FetchState, fetch_on_connect, follow, store_result};
@@ -77,8 +77,13 @@ pub fn page(run: u32, baseline: Option<u32>) -> AnyView {
         report_frame(format!("Report of load test {run}"), page.clone())
     };
 
+    let is_ranking = is_ranking(run);
     let again: MeasureAgain = expect_context();
-    let hint = view! { "Drop a new version here to measure it. In a terminal: " <code>{format!("cleave load repeat {run} --baseline {run}")}</code> };
+    let command = move || {
+        let check = if is_ranking.get() { String::new() } else { format!(" --baseline {run}") };
+        format!("cleave load repeat {run}{check}")
+    };
+    let hint = view! { "Drop a new version here to measure it. In a terminal: " <code>{command}</code> };
     let earlier = baseline.map(
         |run| view! { <a class="btn small" href=Route::Load(Some(run)).path()>{format!("Run {run}")}</a> },
     );
@@ -98,11 +103,27 @@ pub fn page(run: u32, baseline: Option<u32>) -> AnyView {
         {again.follow(run, test)}
         {move || is_incomplete.get().then(|| benefits_follow(test))}
         {move || error().map(|error| view! { <p class="bad small" role="alert">{error}</p> })}
-        {move || summary.with(|summary| summary.cut.as_ref().map(|chosen| cut_link(run, chosen)))}
+        {move || is_ranking.get().then(|| ranking_links(run, summary))}
         {move || summary.with(|summary| trace_links(summary.error_traces.clone()))}
         {async_state::single(checked, read, move || frame.clone().into_any())}
     }
     .into_any()
+}
+
+/// Becomes true if the stored run is a ranking.
+fn is_ranking(run: u32) -> RwSignal<bool> {
+    let is_ranking = RwSignal::new(false);
+    fetch_on_connect(move || {
+        spawn_local(async move {
+            if stored_run(run)
+                .await
+                .is_some_and(|stored| stored.verdict.is_some())
+            {
+                let _ = is_ranking.try_set(true);
+            }
+        });
+    });
+    is_ranking
 }
 
 /// Returns the summary of a run, unless it cannot be compared with the baseline.
@@ -113,12 +134,20 @@ async fn fetch_summary(run: u32, baseline: Option<u32>) -> Result<LoadSummary, P
     api::fetch(&endpoints::LOAD_RUN_SUMMARY.at(run)).await
 }
 
-/// Links the cut of a ranking to the map, where it can be applied, and to the form that names a rate for its sizes.
-fn cut_link(run: u32, chosen: &ChosenCut) -> AnyView {
-    let map = Route::Map(MapUrl {
-        cut_of_run: Some(run),
-        ..MapUrl::default()
-    });
+/// Links a ranking to the map, where its cut can be applied, and to the form that names a rate for its sizes.
+fn ranking_links(run: u32, summary: RwSignal<LoadSummary>) -> AnyView {
+    let map_link = move |chosen: &ChosenCut| {
+        let map = Route::Map(MapUrl {
+            cut_of_run: Some(run),
+            ..MapUrl::default()
+        });
+        view! {
+            <span class="small">{format!("Chosen cut: {}", cut::describe(chosen))}</span>
+            <a class="btn small go" data-action="show-cut" href=map.path()>"Show it on the map"</a>
+        }
+        .into_any()
+    };
+
     let form: RwSignal<LoadForm> = expect_context();
     let change: LastChange = expect_context();
     let prepare = move |_| {
@@ -131,9 +160,8 @@ fn cut_link(run: u32, chosen: &ChosenCut) -> AnyView {
     };
     view! {
         <p class="buttons load-cut">
-            <span class="small">{format!("Chosen cut: {}", cut::describe(chosen))}</span>
-            <a class="btn small go" data-action="show-cut" href=map.path()>"Show it on the map"</a>
-            <a class="btn small" data-action="name-rate" href="/load" on:click=prepare>"Size it for a rate"</a>
+            {move || summary.with(|summary| summary.cut.as_ref().map(map_link))}
+            <a class="btn small" data-action="name-rate" href="/load" on:click=prepare>"Size for a rate"</a>
         </p>
     }
     .into_any()
