@@ -173,8 +173,8 @@ mod tests {
 
     #[test]
     fn users_of_a_table_move_together() {
-        let order = vec![called("web", "orders", 200), writes("orders", "items")];
-        let count = vec![called("web", "stock", 200), writes("stock", "items")];
+        let order = vec![called("web", "orders", 2_000), writes("orders", "items")];
+        let count = vec![called("web", "stock", 2_000), writes("stock", "items")];
         let survey = survey(&[order, count, vec![called("web", "users", 10)], Vec::new()]);
         assert_eq!(chosen(&survey, &[], &[])[0], "orders+stock");
     }
@@ -182,9 +182,9 @@ mod tests {
     #[test]
     fn handler_takes_only_its_private_callees() {
         let order = vec![
-            called("web", "checkout", 100),
-            called("checkout", "payment", 100),
-            called("payment", "fraud", 100),
+            called("web", "checkout", 1_000),
+            called("checkout", "payment", 1_000),
+            called("payment", "fraud", 1_000),
             called("checkout", "cart", 10),
         ];
         let survey = survey(&[order, vec![called("web", "cart", 10)], Vec::new()]);
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn bound_handlers_are_never_separated() {
-        let survey = survey(&[vec![called("web", "a", 200)], vec![called("web", "b", 100)]]);
+        let survey = survey(&[vec![called("web", "a", 2_000)], vec![called("web", "b", 100)]]);
         assert_eq!(chosen(&survey, &["a+unused"], &[]), ["a+unused", "web", "b"]);
         assert_eq!(chosen(&survey, &["a+b+web"], &[]), [""; 0]);
     }
