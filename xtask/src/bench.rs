@@ -169,6 +169,7 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
         .args(["--bench", "benchmarks", "--", name])
         .args(arguments(options))
         .env("CLEAVE_BENCH_DIR", project.target.join("bench"))
+        .env("CLEAVE_BENCH_PROGRAMS", project.target.join("release"))
         .env("CLEAVE_COMPONENTS", project.components_dir())
         .envs(options.binary.iter().map(|file| ("CLEAVE_BENCH_BINARY", file)));
     command::run(&mut cargo)

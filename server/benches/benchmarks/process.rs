@@ -174,8 +174,9 @@ pub fn copy_components(directory: &Path) {
     }
 }
 
-/// Returns the path of another built program. `cargo bench` puts this one into `deps`.
+/// Returns the path of another built program.
 pub fn program(name: &str) -> PathBuf {
-    let own = std::env::current_exe().expect("the path of this program");
-    own.ancestors().nth(2).expect("a target directory").join(name)
+    let folder =
+        std::env::var_os("CLEAVE_BENCH_PROGRAMS").expect("`cargo xtask bench` says where programs are");
+    PathBuf::from(folder).join(name)
 }
