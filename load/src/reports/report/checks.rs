@@ -81,7 +81,9 @@ mod tests {
 
     fn with_more_calls(report: Report) -> Report {
         let mut report = against_itself(report);
-        report.baseline.as_mut().unwrap().calls = vec![CallsDiff {
+        let diff = report.baseline.as_mut().unwrap();
+        diff.compared_operations = 1;
+        diff.calls = vec![CallsDiff {
             operation: "index".to_owned(),
             caller: "frontend".to_owned(),
             callee: "catalog".to_owned(),
