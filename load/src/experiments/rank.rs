@@ -4,6 +4,7 @@
 //! Then the process of each cut is killed. Only the monolith and the side of the chosen cut run on.
 
 mod candidates;
+mod cpu_time;
 mod pace;
 mod report;
 mod rounds;

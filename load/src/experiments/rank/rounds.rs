@@ -7,13 +7,14 @@ use cleave_load_generator::journal::{Attempt, Journal};
 use cleave_load_generator::meter::Meter;
 use cleave_load_generator::open_loop::OpenLoopPlan;
 use cleave_load_model::schedule::Arrivals;
+use cleave_protocol::Cut;
 use cleave_protocol::api::experiments::Overlay;
-use cleave_protocol::{Cut, NodeName};
 use futures_util::future::{join_all, try_join_all};
 
+use super::cpu_time::{CpuTime, Idle};
 use super::pace::{self, PartPlan};
-use super::samples::{self, CpuTime, Part, Samples};
-use crate::experiments::driver::{Driver, Outcome};
+use super::samples::{self, Part, Samples};
+use crate::experiments::driver::Driver;
 use crate::experiments::round_meter::{RoundMeter, take_turns};
 use crate::experiments::trial::Trial;
 use crate::experiments::warm_up;
@@ -26,6 +27,8 @@ use crate::statistics::totals::PlacementTotals;
 
 /// Longest wait for the messages of a side.
 const MESSAGES_MAX: Duration = Duration::from_secs(10);
+/// Longest time for which the sides are idle in a round.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// Time after a part in which late operations are still sent.
 const DRAIN_MAX: Duration = Duration::from_secs(2);
 
@@ -116,6 +119,7 @@ impl<'r> Rounds<'r> {
         let mut parts = Vec::new();
         for operation in 0..self.times.len() {
             let plans = self.plans(&self.drivers, &format!("round {}", round + 1), operation, part);
+            let began = Instant::now();
             let sides = take_turns(&plans, &mut self.meter, &self.drivers[0]).await?;
             if self.lease.stop.is_stopped() {
                 return Ok(false);
@@ -123,19 +127,49 @@ impl<'r> Rounds<'r> {
 
             let means = sides.iter().filter_map(|(_, attempts)| mean_time(attempts));
             self.times[operation] = means.max().unwrap_or(self.times[operation]);
-            parts.push(sides);
+            parts.push((sides, began.elapsed()));
         }
+
+        let shortest = parts.iter().map(|(_, time)| *time).min();
+        let idle = self
+            .measure_idle(shortest.unwrap_or_default().min(PAUSE_MAX))
+            .await;
         if !self.lease.is_undisturbed().await {
             return Ok(false);
         }
 
         for (side, (samples, totals)) in self.samples.iter_mut().zip(&mut self.totals).enumerate() {
-            let own = || parts.iter().map(|sides| &sides[side]);
-            own().for_each(|(outcome, _)| totals.add_block(outcome, round));
-            let measured = own().map(|(outcome, attempts)| Part::new(attempts, cpu_time(outcome)));
-            samples.0.push(measured.collect());
+            let mut measured = Vec::new();
+            for (sides, time) in &parts {
+                let (outcome, attempts) = &sides[side];
+                totals.add_block(outcome, round);
+
+                let used = CpuTime::between(&outcome.before, &outcome.after);
+                let cpu_time = used.zip(idle[side]).map(|(used, idle)| used.without(idle, *time));
+                measured.push(Part::new(attempts, cpu_time));
+            }
+            samples.0.push(measured);
         }
         Ok(true)
+    }
+
+    /// Finds out what each side uses without requests.
+    async fn measure_idle(&mut self, pause: Duration) -> Vec<Option<Idle>> {
+        let first = self.meter.read().await;
+        let began = Instant::now();
+        tokio::time::sleep(pause).await;
+        let pause = began.elapsed();
+        let second = self.meter.read_at_end().await;
+        let third = self.meter.read_at_end().await;
+
+        let idle = |side: usize| {
+            Some(Idle {
+                at_once: CpuTime::between(&second[side], &third[side])?,
+                with_pause: CpuTime::between(&first[side], &second[side])?,
+                pause,
+            })
+        };
+        (0..self.drivers.len()).map(idle).collect()
     }
 
     /// Reads the memory of the sides. Between the parts, that would take too long.
@@ -228,16 +262,4 @@ impl<'r> Rounds<'r> {
 fn mean_time(attempts: &[Attempt]) -> Option<Duration> {
     let times = samples::times(attempts);
     times.iter().sum::<Duration>().checked_div(times.len() as u32)
-}
-
-fn cpu_time(Outcome { before, after, .. }: &Outcome) -> Option<CpuTime> {
-    let nodes = after.nodes_of_side().map(|(node, _)| node);
-    let of_cut = nodes.filter(|(name, _)| name.without_side() != NodeName::home());
-    let cut_seconds: Option<f64> = of_cut
-        .map(|node| after.node_cpu_seconds_since(before, node))
-        .sum();
-    Some(CpuTime {
-        all_ns: after.cpu_seconds_since(before)? * 1e9,
-        cut_ns: cut_seconds? * 1e9,
-    })
 }

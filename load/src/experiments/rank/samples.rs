@@ -9,6 +9,7 @@ use cleave_load_generator::journal::Attempt;
 use cleave_load_generator::recorder::nanos;
 use cleave_load_model::scenario::Scenario;
 
+use super::cpu_time::CpuTime;
 use crate::statistics::rounds::without;
 
 /// The parts of each round, by index of the operation.
@@ -24,14 +25,6 @@ pub(super) struct Part {
     /// Median time of those that have succeeded.
     pub(super) median_ns: Option<f64>,
     pub(super) cpu_time: Option<CpuTime>,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(super) struct CpuTime {
-    /// Of all processes of the side.
-    pub(super) all_ns: f64,
-    /// Of the process of its cut.
-    pub(super) cut_ns: f64,
 }
 
 pub(super) fn mix(scenario: &Scenario) -> Vec<f64> {
@@ -101,9 +94,13 @@ impl Samples {
     }
 
     fn cpu_time_without(&self, mix: &[f64], omitted: Option<usize>) -> Option<CpuTime> {
+        let all_ns = self
+            .per_request(mix, omitted, |part| Some(part.cpu_time?.all_ns))?
+            .max(0.0);
+        let cut_ns = self.per_request(mix, omitted, |part| Some(part.cpu_time?.cut_ns))?;
         Some(CpuTime {
-            all_ns: self.per_request(mix, omitted, |part| Some(part.cpu_time?.all_ns))?,
-            cut_ns: self.per_request(mix, omitted, |part| Some(part.cpu_time?.cut_ns))?,
+            all_ns,
+            cut_ns: cut_ns.clamp(0.0, all_ns),
         })
     }
 

@@ -1,0 +1,79 @@
+//! `CpuTime`: what the processes of a side have used for their requests. Pure.
+//!
+//! A process also uses CPU time without requests: for its timers, and to report its counters. A side gets so few requests
+//! that this would look like their work, and like a cost of each cut. So it is measured too, and subtracted.
+
+use std::time::Duration;
+
+use cleave_protocol::NodeName;
+
+use crate::node::server_stats::ServerStats;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(super) struct CpuTime {
+    /// Of all processes of the side.
+    pub(super) all_ns: f64,
+    /// Of the process of its cut.
+    pub(super) cut_ns: f64,
+}
+
+/// What a side uses between two readings if it gets no requests.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Idle {
+    /// If one follows the other at once.
+    pub(super) at_once: CpuTime,
+    /// If there is this `pause` between them.
+    pub(super) with_pause: CpuTime,
+    pub(super) pause: Duration,
+}
+
+impl CpuTime {
+    pub(super) fn between(before: &ServerStats, after: &ServerStats) -> Option<Self> {
+        let nodes = after.nodes_of_side().map(|(node, _)| node);
+        let of_cut = nodes.filter(|(name, _)| name.without_side() != NodeName::home());
+        let cut_seconds: Option<f64> = of_cut
+            .map(|node| after.node_cpu_seconds_since(before, node))
+            .sum();
+        Some(Self {
+            all_ns: after.cpu_seconds_since(before)? * 1e9,
+            cut_ns: cut_seconds? * 1e9,
+        })
+    }
+
+    /// Subtracts what the side would have used in this time without requests. Noise can make the result negative, and
+    /// only the sum of many is an estimate.
+    pub(super) fn without(self, idle: Idle, time: Duration) -> Self {
+        let pauses = time.div_duration_f64(idle.pause);
+        let idle_ns = |at_once: f64, with_pause: f64| at_once + pauses * (with_pause - at_once);
+        Self {
+            all_ns: self.all_ns - idle_ns(idle.at_once.all_ns, idle.with_pause.all_ns),
+            cut_ns: self.cut_ns - idle_ns(idle.at_once.cut_ns, idle.with_pause.cut_ns),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cut_that_no_request_has_used_has_no_cpu_time() {
+        // Each of two processes needs 100 ns for a reading, and 40 ns for a second. The requests took 500 ns in the other.
+        let both = |each_ns: f64| CpuTime {
+            all_ns: 2.0 * each_ns,
+            cut_ns: each_ns,
+        };
+        let idle = Idle {
+            at_once: both(100.0),
+            with_pause: both(120.0),
+            pause: Duration::from_millis(500),
+        };
+        let used = CpuTime {
+            all_ns: 860.0,
+            cut_ns: 180.0,
+        };
+
+        let CpuTime { all_ns, cut_ns } = used.without(idle, Duration::from_secs(2));
+        assert_eq!((all_ns, cut_ns), (500.0, 0.0));
+    }
+}
