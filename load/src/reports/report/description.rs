@@ -117,11 +117,13 @@ impl Report {
     }
 
     fn loop_sentence(&self) -> Option<String> {
-        let side = match &self.ranking {
-            Some(ranked) => ranking::side_with_loops(self, ranked),
-            None => loops::costliest(self),
-        };
-        loops::sentence(self, side?)
+        if let Some(ranked) = &self.ranking {
+            let side = ranking::side_with_loops(self, ranked)?;
+            return loops::sentence(side, Some(ranking::plain_name(ranked, &side.name)));
+        }
+
+        let side = loops::costliest(self)?;
+        loops::sentence(side, (self.placements.len() > 1).then_some(side.name.as_str()))
     }
 
     /// Describes the report independently of its format.

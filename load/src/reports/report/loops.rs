@@ -32,8 +32,8 @@ pub(super) fn costliest(report: &Report) -> Option<&PlacementResult> {
     with_loops.max_by_key(|side| side.loops[0].saving_ns)
 }
 
-/// Names the loop of a placement that could save most.
-pub(super) fn sentence(report: &Report, placement: &PlacementResult) -> Option<String> {
+/// Names the loop of a placement that could save most. `place` is its name, if the report has several.
+pub(super) fn sentence(placement: &PlacementResult, place: Option<&str>) -> Option<String> {
     let (first, others) = placement.loops.split_first()?;
     let (action, batch) = match &first.repeated {
         Repeated::Call { callee, function } => {
@@ -55,7 +55,7 @@ pub(super) fn sentence(report: &Report, placement: &PlacementResult) -> Option<S
         format::count(first.repeats_per_call.round() as u64)
     );
     if let Some(saving) = saving(first) {
-        let place = (report.placements.len() > 1).then(|| format!(" in {}", placement.name));
+        let place = place.map(|name| format!(" in {name}"));
         text += &format!(
             " {batch} for all would save {saving}{}.",
             place.unwrap_or_default()

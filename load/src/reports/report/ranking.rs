@@ -5,6 +5,8 @@
 
 mod tables;
 
+use std::collections::BTreeMap;
+
 use cleave_protocol::HandlerName;
 use cleave_report::document::{Document, Section, SideEdge, SidePicture};
 use cleave_report::format::{self, list, whole_percent};
@@ -32,14 +34,27 @@ pub(super) fn sentences(report: &Report, ranking: &Ranking) -> Vec<String> {
             .map(FaultReport::brief)
             .filter(|text| !text.is_empty()),
     );
-    if let Some(sizes) = &report.sizes {
+    if let Some(sizes) = sizes_of(report, ranking) {
         sentences.extend(sizes.sentence());
-        sentences.extend(services_sentence(sizes));
+        sentences.extend(services_sentence(&sizes));
     }
     if ranking.cuts.is_empty() {
         sentences.extend(left_out(ranking));
     }
     sentences
+}
+
+/// Names a side for a reader who does not know the names of placements.
+pub(super) fn plain_name(ranking: &Ranking, side: &str) -> &'static str {
+    if side == ranking.base { "the monolith" } else { "the split" }
+}
+
+fn sizes_of(report: &Report, ranking: &Ranking) -> Option<Sizes> {
+    let sizes = report.sizes.as_deref()?;
+    Some(Sizes {
+        side: plain_name(ranking, &sizes.side).to_owned(),
+        ..sizes.clone()
+    })
 }
 
 /// Returns the side whose loops matter: that of the chosen cut, or else the monolith.
@@ -63,12 +78,13 @@ pub(super) fn document(report: &Report, ranking: &Ranking, head: Document) -> Do
         .map(RankedCut::command);
 
     let cut = best.map(|best| cut_section(report, ranking, best, command.as_deref()));
+    let sizes = sizes_of(report, ranking);
     let of_page = [
         best.and_then(tables::operations),
         benefits_section(report, ranking),
-        report.sizes.as_deref().map(Sizes::section),
-        best.map(|best| obstacles_section(report, best)),
-        Some(method_section(report, ranking)),
+        sizes.as_ref().map(Sizes::section),
+        best.map(|best| obstacles_section(best, sizes.as_ref())),
+        Some(method_section(ranking, sizes.as_ref()).introduced_by(head.provenance)),
     ];
     let details = [
         tables::reasons(ranking),
@@ -84,6 +100,7 @@ pub(super) fn document(report: &Report, ranking: &Ranking, head: Document) -> Do
     Document {
         sections,
         next: command.map(|command| format!("Apply it: {command}")),
+        provenance: Vec::new(),
         ..head
     }
 }
@@ -197,10 +214,10 @@ fn benefits_section(report: &Report, ranking: &Ranking) -> Option<Section> {
     Some(section)
 }
 
-fn obstacles_section(report: &Report, cut: &RankedCut) -> Section {
+fn obstacles_section(cut: &RankedCut, sizes: Option<&Sizes>) -> Section {
     let mut paragraphs: Vec<String> = cut.shared.iter().map(shared_sentence).collect();
     paragraphs.extend(cut.obstacles.iter().map(|obstacle| format!("{}.", obstacle.text)));
-    paragraphs.extend(report.sizes.iter().flat_map(|sizes| sizes.obstacles()));
+    paragraphs.extend(sizes.into_iter().flat_map(Sizes::obstacles));
     if paragraphs.is_empty() {
         paragraphs.push("The measured requests show none.".to_owned());
     }
@@ -217,7 +234,7 @@ fn shared_sentence(state: &SharedState) -> String {
     )
 }
 
-fn method_section(report: &Report, ranking: &Ranking) -> Section {
+fn method_section(ranking: &Ranking, sizes: Option<&Sizes>) -> Section {
     let mut paragraphs = Vec::new();
     if !ranking.cuts.is_empty() {
         paragraphs.push(format!(
@@ -232,18 +249,25 @@ fn method_section(report: &Report, ranking: &Ranking) -> Section {
                 .to_owned(),
         );
     }
-    paragraphs.extend(report.sizes.iter().flat_map(|sizes| sizes.method()));
+    paragraphs.extend(sizes.into_iter().flat_map(Sizes::method));
     paragraphs.extend(left_out(ranking));
     Section::with_paragraphs("Method", paragraphs)
 }
 
 fn left_out(ranking: &Ranking) -> Option<String> {
-    let handlers: Vec<String> = ranking
-        .left_out
+    let mut by_reason: BTreeMap<&str, Vec<&HandlerName>> = BTreeMap::new();
+    for left_out in &ranking.left_out {
+        by_reason
+            .entry(&left_out.reason)
+            .or_default()
+            .push(&left_out.handler);
+    }
+
+    let groups: Vec<String> = by_reason
         .iter()
-        .map(|left_out| format!("{} ({})", left_out.handler, left_out.reason))
+        .map(|(reason, handlers)| format!("{} ({reason})", list(handlers)))
         .collect();
-    (!handlers.is_empty()).then(|| format!("Not measured: {}.", handlers.join("; ")))
+    (!groups.is_empty()).then(|| format!("Not measured: {}.", groups.join("; ")))
 }
 
 /// Divides the time that a cut adds to its slowest operation.

@@ -100,7 +100,7 @@ catalog          +200 µs  +200 µs   50 %     95 %       0  worth it
 cart + checkout  +500 µs  +500 µs   30 %     95 %       1  shares data
 ad               <150 µs  <150 µs    2 %     95 %       0  no gain
 
-For 200 requests/s, catalog-apart needs ≈4.00 cores at 60 % utilization.
+For 200 requests/s, the split needs ≈4.00 cores at 60 % utilization.
 Services: rest ≈1.50 cores, ≈2 × 50.0 MB; catalog ≈2.50 cores, ≈3 × 50.0 MB.
 6 rounds at 150 requests/s · scenario \"shop\" · --details shows more
 Apply it: cleave place together --split catalog
@@ -118,7 +118,12 @@ fn eight_cuts_fit_one_screen_with_the_size_and_a_loop() {
     let screen = report.to_document().to_screen();
 
     assert_eq!(screen.matches("no gain").count(), 7, "{screen}");
-    for expected in ["catalog 7.50 ms, 50.0 MB", "N+1: pricing calls", "Apply it: "] {
+    for expected in [
+        "catalog 7.50 ms, 50.0 MB",
+        "N+1: pricing calls",
+        "20.0 ms in the monolith",
+        "Apply it: ",
+    ] {
         assert!(
             screen.replace('\n', " ").contains(expected),
             "{expected}\n{screen}"
