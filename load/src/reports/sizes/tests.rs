@@ -56,6 +56,7 @@ fn words(text: &str) -> String {
 fn screen_marks_what_is_calculated() {
     let report = Report {
         schema: SCHEMA,
+        placements: vec![PlacementResult::default()],
         sizes: Some(Box::new(sizes(Some(1_000.0), None))),
         ..Report::default()
     };
