@@ -13,7 +13,7 @@ const SERVICE: (&str, &str) = (
      the monolith.",
 );
 const CPU_TIME: (&str, &str) = (
-    "#CPU time",
+    "#CPU",
     "Its measured CPU time, divided by all requests, also those that do not use it.",
 );
 
@@ -83,7 +83,11 @@ impl Sizes {
         ];
         if self.rate_per_s.is_some() {
             cells.push(service.cores.map(format::ratio).map(calculated));
-            cells.push(service.replicas.map(calculated));
+            cells.push(if service.has(Obstacle::excludes_replicas) {
+                Some("1".to_owned())
+            } else {
+                service.replicas.map(calculated)
+            });
         }
 
         let mut labels: Vec<&str> = service.obstacles.iter().map(Obstacle::label).collect();

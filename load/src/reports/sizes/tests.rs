@@ -64,7 +64,7 @@ fn screen_marks_what_is_calculated() {
     for expected in [
         "For 1,000 requests/s, reports-apart needs ≈8.75 cores at 60 % utilization.",
         "Size for 1,000 requests/s (measured at 200/s; ≈ is calculated)",
-        "home 250 µs 30.0 MB ≈0.42 ≈1 one home node",
+        "home 250 µs 30.0 MB ≈0.42 1 one home node",
         "rest 1.00 ms 30.0 MB ≈1.67 ≈2",
         "reports 4.00 ms 30.0 MB ≈6.67 ≈7",
     ] {
