@@ -89,6 +89,11 @@ fn batches_calls_of_handlers(home: &Home) {
     assert_eq!(report["batch"], json!(["frontend → catalog"]));
     assert_eq!(report["total"]["affected"], true, "{report}");
 
+    let with_split = ["--batch", "frontend->catalog", "--split", "catalog"];
+    let text = predict(home, &with_split).ok().stdout;
+    assert!(!text.contains("`--run` measures the placement"), "{text}");
+    assert!(!text.contains("in sequence"), "{text}");
+
     let ran = predict(home, &["--batch", "frontend->catalgo"]).failed(2);
     assert!(ran.stderr.contains("frontend->catalog"), "{}", ran.stderr);
 }

@@ -227,6 +227,10 @@ impl Report {
                 p50: measured.quantiles.p50,
                 p99: None,
             });
+            // An average of saved and added times would be that of no call.
+            if !self.batch.is_empty() && self.from != self.to {
+                operation.sum = None;
+            }
         }
         prediction.shared_tables = self.shared_tables.iter().map(common_table).collect();
         prediction.assumptions.clone_from(&self.assumptions);
@@ -247,7 +251,8 @@ impl Report {
             .summary
             .extend(self.transports.iter().map(TransportRow::sentence));
         document.summary.extend(sentences(&self.notes));
-        document.summary.extend(self.total.measured.is_none().then(|| {
+        let can_be_measured = self.total.measured.is_none() && self.batch.is_empty();
+        document.summary.extend(can_be_measured.then(|| {
             let text = if self.interrupted {
                 "The run was stopped before it had measured the placement."
             } else {
