@@ -6,8 +6,9 @@ use cleave_protocol::api::predictions::{
     Prediction, PredictionRequest, PricedEdge, PricedEdgeKind, ServiceModule,
 };
 use cleave_protocol::api::traces::TraceDetail;
+use cleave_protocol::name::RESERVED;
 use cleave_protocol::span::Stages;
-use cleave_protocol::{HandlerName, InvalidInput, Span, TraceId};
+use cleave_protocol::{InvalidInput, Span, TraceId};
 
 use crate::engine::outcome::quantiles;
 use crate::systems::SpanSet;
@@ -39,7 +40,7 @@ pub(super) fn of_spans(spans: &[Span], seed: u64) -> Result<Prediction, InvalidI
     let handlers = profile
         .parts
         .keys()
-        .filter(|name| HandlerName::parse(name).is_ok());
+        .filter(|name| !RESERVED.contains(&name.as_str()));
     let modules = handlers.map(|name| ServiceModule {
         service: name.clone(),
         name: name.clone(),
@@ -85,7 +86,7 @@ mod tests {
     use cleave_load::statistics::traced_calls::{TracedCalls, TracedRequest};
     use cleave_protocol::external::{DB_QUERY_TEXT, DB_TABLES_WRITTEN};
     use cleave_protocol::span::{Link, Value};
-    use cleave_protocol::{SpanId, SpanKind, Transport};
+    use cleave_protocol::{HandlerName, SpanId, SpanKind, Transport};
 
     use super::super::request::tests::{row, trace};
     use super::*;
