@@ -29,9 +29,10 @@ struct Rank {
     is_group: bool,
     is_unjudged: bool,
     is_nearly_nothing: bool,
-    is_core: bool,
+    /// True if untangling would give it no data of its own: it has no table, or the others are built on its tables.
+    is_core_or_front: bool,
     is_nearly_everything: bool,
-    /// In steps of the least gain. Of the splits that need work first, it only says which have any.
+    /// In steps of the least gain. Where the work says more, it only says whether there is any.
     gain: Reverse<u64>,
     has_no_table: bool,
     verdict: SplitVerdict,
@@ -104,14 +105,16 @@ pub(crate) fn rank<'p>(splits: &mut [RankedBoundary], side: impl Fn(&[String]) -
             SplitVerdict::Library | SplitVerdict::TooLittleRecorded => 0,
         };
         let gain = (side.gain() / SHARE_MIN) as u64;
+        let is_core_or_front = !advice.is_worthwhile && (side.is_core(advice) || tables == 0);
+        let is_chosen_by_gain = advice.is_worthwhile || is_core_or_front;
         Some(Rank {
             is_not_worthwhile: !advice.is_worthwhile,
             is_group: row.names.len() > 1,
             is_unjudged: advice.verdict > SplitVerdict::Entangled,
             is_nearly_nothing: side.why_nearly_nothing(advice).is_some(),
-            is_core: side.is_core(advice),
+            is_core_or_front,
             is_nearly_everything: side.why_nearly_everything(advice).is_some(),
-            gain: Reverse(if advice.is_worthwhile { gain } else { gain.min(1) }),
+            gain: Reverse(if is_chosen_by_gain { gain } else { gain.min(1) }),
             has_no_table: advice.tables.is_empty(),
             verdict: advice.verdict,
             cost,

@@ -359,7 +359,7 @@ fn module_that_others_depend_on_is_not_the_nearest() {
         "pages"
     );
 
-    let mut reports = route("reports", 5_001, &[]);
+    let mut reports = route("reports", 15_001, &[]);
     reports.splice(2.., [statement(3, 2, "SELECT 1 FROM cart_3")]);
     let mut api = route("api", 5_001, &[]);
     api.splice(

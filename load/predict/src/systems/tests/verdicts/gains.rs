@@ -53,6 +53,17 @@ fn form_without_a_table_does_not_lead_beside_the_module_that_others_are_built_on
         (2, without_tables("export", 50_001)),
     ];
     assert_eq!(first(&routes), "cart");
+
+    // Here `admin` has a gain too, but a smaller one.
+    let admin = [without_tables("admin", 3_001), write.to_vec()].concat();
+    assert_eq!(
+        first(&[
+            (20, route("cart", 5_001, &[])),
+            (10, admin),
+            (10, without_tables("form", 3_001))
+        ]),
+        "cart"
+    );
 }
 
 #[test]
