@@ -93,6 +93,7 @@ const ACCEPTED: &[&str] = &[
     "cleave load --faults --rate 50 --duration 3s --json -",
     "cleave load --split cart --scale cart=2 --faults --delay 1ms --name replicas",
     "cleave load --compare together,apart --peak 3 --compare-policies",
+    "cleave compare --split cart --faults=busy",
     "cleave load --faults=killed,slow --fault-handlers cart,email",
     "cleave load --demo --peak 3 --duration 10s",
     "cleave load --peak 2.5 --operations direct,queued --scenario orders.toml --rate 20 --html peak.html",

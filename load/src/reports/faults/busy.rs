@@ -97,7 +97,7 @@ impl Busy {
                     "Every operation needs {subject}, so none is left to protect while it is busy."
                 );
             }
-            BusyOutcome::TooFewCores => "the machine has too few cores",
+            BusyOutcome::TooFewCores => "the machine has too few free cores",
             BusyOutcome::TooFewRequests => "they need a higher --rate",
             BusyOutcome::Untraced => "no trace shows which operations need it",
             BusyOutcome::OtherMachines => "processes of the sides run on other machines",

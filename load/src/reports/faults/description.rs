@@ -117,7 +117,7 @@ impl FaultReport {
             (Some(gains), Some(losses), _) => format!("{gains}, but {losses}"),
             (None, Some(losses), _) => format!("nothing; {losses}"),
             (None, None, Some(measured)) => format!("nothing {measured}"),
-            (None, None, None) if self.impacts.is_empty() => "nothing that this run could show".to_owned(),
+            (None, None, None) if self.impacts.is_empty() => "not known".to_owned(),
             (None, None, None) => "not known; the faults need more time, requests or users".to_owned(),
         }
     }
@@ -427,16 +427,13 @@ mod tests {
         }
         assert_eq!(
             report.brief(),
-            "What a busy ad does to the others is not known: the machine has too few cores. While ad is slow, 50 % \
+            "What a busy ad does to the others is not known: the machine has too few free cores. While ad is slow, 50 % \
              succeed on both sides."
         );
 
         report.impacts.clear();
         let conclusion = report.conclusion();
-        assert_eq!(
-            conclusion.heading,
-            "What apart brings: nothing that this run could show"
-        );
+        assert_eq!(conclusion.heading, "What apart brings: not known");
         assert_eq!(conclusion.paragraphs, [report.busy[0].sentence()]);
     }
 

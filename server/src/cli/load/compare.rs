@@ -13,6 +13,7 @@ use cleave_load::node::side::Side;
 use cleave_load::reports::experiment::{
     Checks, Experiment, FaultChoice, Kind, LoadChoice, RequestChoice, SideChoice,
 };
+use cleave_load::reports::faults::FaultKind;
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::recorder::nanos;
 use cleave_protocol::api::composition::DeployQuery;
@@ -34,6 +35,7 @@ use super::{TargetArg, check_answers, interrupt, measured_time, rate};
 use crate::cli::client::Client;
 use crate::cli::error::{ApiError, Error, failed, usage};
 use crate::cli::help::short_help_has;
+use crate::cli::one_of;
 use crate::cli::output::eprint_line;
 use crate::cli::report_path;
 use crate::cli::{client, deploy, finish};
@@ -91,9 +93,16 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "HANDLER,…", value_delimiter = ',')]
     split: Vec<Cut>,
 
-    /// Also measure what the split brings when a handler fails
-    #[arg(long)]
-    faults: bool,
+    /// Also measure what the split brings when a handler fails or is busy
+    #[arg(
+        long,
+        value_name = "KIND,…",
+        num_args = 0..=1,
+        require_equals = true,
+        value_delimiter = ',',
+        value_parser = one_of(FaultKind::ALL, FaultKind::as_str)
+    )]
+    faults: Option<Vec<FaultKind>>,
 
     /// Also calculate the cores and replicas of each service for so many requests per second
     #[arg(long, value_name = "RATE", value_parser = rate)]
@@ -405,7 +414,10 @@ impl CompareArgs {
                 ..SideChoice::default()
             },
             kind: Kind::Steady,
-            faults: self.faults.then(FaultChoice::default),
+            faults: self.faults.map(|kinds| FaultChoice {
+                kinds,
+                ..FaultChoice::default()
+            }),
             size_for_per_s: self.size_for,
             checks: Checks {
                 baseline: self.baseline,
