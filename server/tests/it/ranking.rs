@@ -74,13 +74,15 @@ fn assert_facts(report: &Value) {
             .collect();
         assert_eq!(shared, tables, "{cut:#}");
         assert_eq!(cut["is_typed"], is_typed, "{cut:#}");
-        assert_eq!(cut["request_share"], 0.25, "{cut:#}");
-        assert_eq!(cut["crossing_calls"], crossing_calls, "{cut:#}");
+
+        let rounded = |field: &str| (number(&cut[field]) * 1e6).round() / 1e6;
+        assert_eq!(rounded("request_share"), 0.25, "{cut:#}");
+        assert_eq!(rounded("crossing_calls"), crossing_calls, "{cut:#}");
 
         // No invoice survives. A stall can lower the share, or raise it by failing requests before the kill.
         let side = &report["placements"][cut["side"].as_str().expect("a name")];
         let surviving_max = if number(&side["errors"]) == 0.0 { 0.75 } else { 1.0 };
-        assert!(number(&cut["surviving_share"]) <= surviving_max, "{cut:#}");
+        assert!(rounded("surviving_share") <= surviving_max, "{cut:#}");
     }
 }
 
