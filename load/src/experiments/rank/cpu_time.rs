@@ -25,6 +25,8 @@ pub(super) struct Idle {
     /// If there is this `pause` between them.
     pub(super) with_pause: CpuTime,
     pub(super) pause: Duration,
+    /// Time that a reading takes.
+    pub(super) reading: Duration,
 }
 
 impl CpuTime {
@@ -40,10 +42,10 @@ impl CpuTime {
         })
     }
 
-    /// Subtracts what the side would have used in this time without requests. Noise can make the result negative, and
-    /// only the sum of many is an estimate.
+    /// Subtracts what the side would have used without requests, in a time that ends with a reading.
+    /// Noise can make the result negative, and only the sum of many is an estimate.
     pub(super) fn without(self, idle: Idle, time: Duration) -> Self {
-        let pauses = time.div_duration_f64(idle.pause);
+        let pauses = time.saturating_sub(idle.reading).div_duration_f64(idle.pause);
         let idle_ns = |at_once: f64, with_pause: f64| at_once + pauses * (with_pause - at_once);
         Self {
             all_ns: self.all_ns - idle_ns(idle.at_once.all_ns, idle.with_pause.all_ns),
@@ -67,13 +69,14 @@ mod tests {
             at_once: both(100.0),
             with_pause: both(120.0),
             pause: Duration::from_millis(500),
+            reading: Duration::from_secs(1),
         };
         let used = CpuTime {
             all_ns: 860.0,
             cut_ns: 180.0,
         };
 
-        let CpuTime { all_ns, cut_ns } = used.without(idle, Duration::from_secs(2));
+        let CpuTime { all_ns, cut_ns } = used.without(idle, Duration::from_secs(3));
         assert_eq!((all_ns, cut_ns), (500.0, 0.0));
     }
 }

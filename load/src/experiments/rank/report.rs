@@ -16,6 +16,7 @@ use crate::node::edges;
 use crate::reports::plan::{Measurement, RankingPlan, RunPlan};
 use crate::reports::ranking::{Obstacle, ObstacleKind, OperationChange, RankedCut, Ranking, SharedState};
 use crate::reports::report::{ComparedOperation, Comparison, PlacementResult, Report};
+use crate::reports::verdict::gain::SHARE_MIN;
 use crate::statistics::statements::TracedStatements;
 
 /// Number of the last rounds whose traces are read.
@@ -68,12 +69,13 @@ impl Run<'_> {
             .collect();
         operations.sort_by(|a, b| b.time.added_ns.total_cmp(&a.time.added_ns));
 
+        let share = own.cpu_share(base, &self.mix);
         RankedCut {
             is_typed: self.rank.typed.contains(cut),
             time: own.request_time(base, &self.mix, self.test()).map(Into::into),
             operations,
             cpu_time: own.added_cpu_time(base, &self.mix, self.test()).map(Into::into),
-            cpu_share: own.cpu_share(base, &self.mix).map(|share| share.value),
+            cpu_share: share.and_then(|share| known_share(share.value, share.half_width(self.test().risk()))),
             request_share: self.survey.request_share(cut.handlers()),
             crossing_calls: self.survey.crossing_calls(cut.handlers()),
             shared: shared_tables(&self.rounds.totals[0].statements, cut),
@@ -233,6 +235,11 @@ impl Run<'_> {
     }
 }
 
+/// Returns `None` if noise leaves open whether a share is nothing or a gain.
+fn known_share(share: f64, error: f64) -> Option<f64> {
+    (error <= share.max(SHARE_MIN)).then_some(share)
+}
+
 /// Returns the tables that handlers on both sides of a cut use.
 fn shared_tables(statements: &TracedStatements, cut: &Cut) -> Vec<SharedState> {
     let shared = statements.tables().filter_map(|table| {
@@ -257,6 +264,13 @@ mod tests {
     use super::super::survey::Survey;
     use super::super::survey::tests::{names, request, writes};
     use super::*;
+
+    #[test]
+    fn share_that_is_mostly_noise_is_not_known() {
+        assert_eq!(known_share(0.01, 0.05), Some(0.01));
+        assert_eq!(known_share(0.6, 0.2), Some(0.6));
+        assert_eq!(known_share(0.05, 0.2), None);
+    }
 
     #[test]
     fn table_is_shared_only_if_the_cut_separates_its_users() {

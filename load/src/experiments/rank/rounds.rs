@@ -160,13 +160,16 @@ impl<'r> Rounds<'r> {
         tokio::time::sleep(pause).await;
         let pause = began.elapsed();
         let second = self.meter.read_at_end().await;
+        let began = Instant::now();
         let third = self.meter.read_at_end().await;
+        let reading = began.elapsed();
 
         let idle = |side: usize| {
             Some(Idle {
                 at_once: CpuTime::between(&second[side], &third[side])?,
                 with_pause: CpuTime::between(&first[side], &second[side])?,
                 pause,
+                reading,
             })
         };
         (0..self.drivers.len()).map(idle).collect()
