@@ -105,7 +105,7 @@ fn ranking_has_the_facts_of_each_cut_and_is_stored_and_repeated_beside_the_handl
         let page = std::fs::read_to_string(folder.join(file)).unwrap();
         for text in [
             "Split nothing.",
-            "billing+tax",
+            "billing + tax",
             heading,
             "from both sides of the cut",
         ] {
