@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use cleave_load::reports::verdict::gain::Shares;
+use cleave_load::reports::verdict::gain::{LARGE_SHARE, Shares};
 use cleave_load::statistics::statements::LOOP_MIN;
 use cleave_protocol::api::advice::{CalledFunction, SplitAdvice, SplitVerdict};
 use cleave_report::format::{count, list, noun, plural, whole_percent};
@@ -287,12 +287,9 @@ impl Side<'_> {
     }
 
     pub(super) fn why_nearly_nothing(&self, facts: &SplitAdvice) -> Option<String> {
-        if self.gain() > 0.0 {
-            return None;
-        }
-
+        let has_gain = self.gain() > 0.0;
         let time = whole_percent(facts.time_share);
-        if self.request_share() < self.profile.request_share_min() {
+        if !has_gain && self.request_share() < self.profile.request_share_min() {
             // Rounding up could reach the limit.
             let percent = self.request_share() * 100.0;
             let is_near = percent.round() >= self.profile.request_share_min() * 100.0;
@@ -303,9 +300,10 @@ impl Side<'_> {
             ));
         }
 
-        // Such a module is a static page, a form, or the client of another server.
+        // Such a module is a static page, a form, or the client of another server, whose time may be mostly waiting.
+        let is_heavy = has_gain && facts.time_share >= LARGE_SHARE;
         let others_have_data = self.profile.tables.iter().any(|table| table.owner.is_some());
-        (self.profile.is_recorded && others_have_data && facts.tables.is_empty())
+        (self.profile.is_recorded && others_have_data && facts.tables.is_empty() && !is_heavy)
             .then(|| format!("it owns no table, and has {time} of the time"))
     }
 

@@ -3,7 +3,7 @@
 /// A share below this is nearly nothing, and one with less than this left is nearly everything.
 pub const SHARE_MIN: f64 = 0.1;
 /// Share of the CPU time from which on a cut is worth scaling alone, although nearly every request needs it.
-const LARGE_SHARE: f64 = 1.0 / 3.0;
+pub const LARGE_SHARE: f64 = 1.0 / 3.0;
 
 /// The part of an application that a cut moves.
 #[derive(Debug, Clone, Copy, PartialEq)]

@@ -54,7 +54,7 @@ fn form_without_a_table_does_not_lead_beside_the_module_that_others_are_built_on
     ];
     assert_eq!(first(&routes), "cart");
 
-    // Here `admin` has a gain too, but a smaller one.
+    // Each of the others has a fifth of the time.
     let admin = [without_tables("admin", 3_001), write.to_vec()].concat();
     assert_eq!(
         first(&[
@@ -64,6 +64,17 @@ fn form_without_a_table_does_not_lead_beside_the_module_that_others_are_built_on
         ]),
         "cart"
     );
+
+    // Both have a large share, and `cart` has the larger gain.
+    let admin = [without_tables("admin", 4_001), write.to_vec()].concat();
+    let routes = [
+        (10, route("cart", 16_001, &[])),
+        (30, admin),
+        (10, route("blog", 1_001, &write)),
+    ];
+    let order = rank(&routes).splits.into_iter().map(|row| row.names.concat());
+    let order: Vec<String> = order.filter(|name| name == "cart" || name == "admin").collect();
+    assert_eq!(order, ["cart", "admin"]);
 }
 
 #[test]
