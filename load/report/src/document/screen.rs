@@ -151,7 +151,9 @@ fn mark_cut_table(sections: &[&Section], list: &mut List) {
 
 /// Returns an empty line, the heading, the table and the sentences.
 fn conclusion_lines(section: &Section) -> Vec<String> {
-    let sentences = section.paragraphs.iter().flat_map(|text| wrap(text, WIDTH));
+    // Without a table, they are the items.
+    let paragraphs = section.paragraphs.iter().filter(|_| section.table.is_some());
+    let sentences = paragraphs.flat_map(|text| wrap(text, WIDTH));
     [String::new()]
         .into_iter()
         .chain(section_items(section).concat())

@@ -412,3 +412,15 @@ fn section_off_the_screen_is_open_elsewhere_with_its_map() {
         "{markdown}"
     );
 }
+
+#[test]
+fn screen_has_the_sentences_of_a_conclusion_without_a_table_once() {
+    let document = Document {
+        conclusion: Some(Section::with_paragraphs(
+            "Benefits",
+            vec!["None is known.".to_owned()],
+        )),
+        ..document("title")
+    };
+    assert_eq!(document.to_screen().matches("None is known.").count(), 1);
+}

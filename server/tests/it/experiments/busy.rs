@@ -71,15 +71,15 @@ fn side_divides_the_cores_of_the_node_among_all_its_threads_also_after_a_restart
 
 #[test]
 #[ignore = "needs quiet"]
-fn busy_cut_fills_its_cores_while_the_other_operations_keep_their_rate() {
+fn busy_handler_fills_its_cores_while_the_other_operations_keep_their_rate() {
     const CALLS_PER_CORE_SECOND: f64 = 25.0;
     let home = Home::shop().start();
     run(&home, "fault set cart --cpu 40ms --for 10m").ok();
-    let arguments = "--split cart+ad --faults=busy --rate 20 --duration 1s";
+    let arguments = "--faults=busy --fault-handlers cart --rate 40";
     let (report, screen) = measure(&home, &SCENARIO.replace("weight = 7", "weight = 57"), arguments);
 
     let busy = &report["resilience"]["busy"][0];
-    assert_eq!(busy["handlers"], json!(["ad", "cart"]), "{screen}");
+    assert_eq!(busy["handlers"], json!(["cart"]), "{screen}");
     let Some(sides) = busy["sides"].as_array().filter(|sides| !sides.is_empty()) else {
         // Other programs can take the cores, even while no other test runs.
         return assert_ne!(busy["outcome"], "undecided", "{busy:#}");
@@ -88,7 +88,7 @@ fn busy_cut_fills_its_cores_while_the_other_operations_keep_their_rate() {
     let number = |value: &serde_json::Value| value.as_f64().expect("a number");
     assert_eq!(busy["busy_operations"], json!(["empty cart"]));
     assert!(
-        (number(&busy["other_rate_per_s"]) - 19.0).abs() < 1e-6,
+        (number(&busy["other_rate_per_s"]) - 38.0).abs() < 1e-6,
         "{busy:#}"
     );
     for side in sides {
