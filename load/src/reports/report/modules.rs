@@ -47,9 +47,11 @@ impl Report {
         self.modules.iter().filter(is_used)
     }
 
-    /// Returns the cut that a ranking has chosen, with the versions for which that holds.
+    /// Returns the cut that a ranking has chosen, with the versions for which that holds. A split that changes
+    /// answers is not offered.
     pub(super) fn chosen_cut(&self) -> Option<ChosenCut> {
-        let chosen = self.ranking.as_ref()?.chosen()?;
+        let chosen = self.ranking.as_ref()?.chosen();
+        let chosen = chosen.filter(|_| self.changed_answers.is_empty())?;
         let version = |module: &ModuleVersion| (module.name.clone(), module.version.clone());
         Some(ChosenCut {
             handlers: chosen.cut.handlers().to_vec(),

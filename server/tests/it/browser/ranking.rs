@@ -82,6 +82,7 @@ fn store_ranking(home: &Home) {
     });
     let report = json!({
         "schema": 1,
+        "placements": { "together": { "requests": 100 }, "pricing-apart": { "requests": 100 } },
         "modules": Vec::from_iter(modules),
         "ranking": { "base": "together", "cuts": [cut], "verdict": verdict },
     });
