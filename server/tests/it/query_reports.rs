@@ -1,5 +1,7 @@
 //! Reports about two handlers with a known number of queries, one loop and one shared table.
 
+use std::time::Instant;
+
 use cleave_protocol::Transport;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::map::MapLayout;
@@ -140,9 +142,9 @@ fn load_test_counts_queries_exactly_in_child_processes() {
 #[test]
 #[ignore = "needs components"]
 fn verification_and_prediction_name_the_shared_table() {
-    // A prediction reads only the current placement, and so leaves out the request that has created the tables.
     let home = start("apart");
     home.place(&json!({"mode": "together"}));
+    let placed = Instant::now();
     let report = run(&home, "load --verify together,apart --visits 16 --json -")
         .ok()
         .json();
@@ -153,7 +155,19 @@ fn verification_and_prediction_name_the_shared_table() {
     );
     check_shared_table(&tables["apart"]);
 
-    let predict = || cleave(&["predict", "--split", "stock", "--json", "--server", &home.url()]);
+    // The age leaves out the request that has created the tables.
+    let predict = || {
+        let since = format!("--since={}ms", placed.elapsed().as_millis());
+        cleave(&[
+            "predict",
+            "--split",
+            "stock",
+            &since,
+            "--json",
+            "--server",
+            &home.url(),
+        ])
+    };
     let refusal = predict().failed(1).stderr;
     assert!(
         refusal.contains("0 usable requests"),
