@@ -16,4 +16,3 @@ pub mod scale;
 pub mod shared_tables;
 pub mod sizes;
 pub mod threshold;
-pub mod verdict;

@@ -20,6 +20,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use cleave_load_analysis::statements::TracedStatements;
 use cleave_load_generator::progress::Sink;
 use cleave_load_generator::stop::Stop;
 use cleave_protocol::HandlerName;
@@ -35,7 +36,6 @@ use crate::experiments::run::Options;
 use crate::node::lease::Lease;
 use crate::node::side::Side;
 use crate::node::sides::Sides;
-use crate::statistics::statements::TracedStatements;
 
 /// Shortest and longest time between two requests.
 const INTERVAL_MIN: Duration = Duration::from_millis(1);

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use cleave_load_analysis::statements::TracedStatements;
+use cleave_load_analysis::traced_calls::{TracedCalls, TracedRequest};
 use cleave_load_generator::recorder::StepIndex;
 use cleave_load_model::scenario::Scenario;
 use cleave_protocol::api::traces::TraceDetail;
@@ -15,8 +17,6 @@ use cleave_protocol::{ErrorCode, TraceId};
 use tokio::task::JoinSet;
 
 use crate::node::api::Api;
-use crate::statistics::statements::TracedStatements;
-use crate::statistics::traced_calls::{TracedCalls, TracedRequest};
 
 /// Largest number of requests of a placement whose traces are read. Each is one request to the API.
 pub const READ_MAX: usize = 300;

@@ -3,11 +3,10 @@
 //! The run sends rare operations more often than the scenario does. Figures "of a request" are weighted back, so they
 //! describe an average request of the scenario's own mix.
 
+use cleave_load_analysis::verdict::{self, Change, Evidence, Judgement, Verdict};
 use cleave_protocol::api::placement::Placement;
 use cleave_protocol::{Cut, HandlerName};
 use serde::{Deserialize, Serialize};
-
-use crate::reports::verdict::{self, Change, Evidence, Judgement, Verdict};
 
 /// Largest number of cuts in one ranking.
 pub const CUTS_MAX: usize = 8;

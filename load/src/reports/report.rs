@@ -31,6 +31,8 @@ pub mod warnings;
 
 use std::collections::BTreeMap;
 
+use cleave_load_analysis::loops::Loop;
+use cleave_load_analysis::traced_calls::TracedCalls;
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::progress::measured_duration;
 use cleave_load_model::schedule::Arrivals;
@@ -59,10 +61,8 @@ use crate::reports::sizes::{ServiceUsage, Sizes};
 use crate::statistics::bottleneck::Generator;
 use crate::statistics::distribution::Distribution;
 use crate::statistics::knee::KneeReport;
-use crate::statistics::loops::Loop;
 use crate::statistics::timeline::{self, TimeSlice};
 use crate::statistics::totals::{BlockTotals, Parts, PlacementTotals};
-use crate::statistics::traced_calls::TracedCalls;
 
 pub use comparison::{ComparedMetric, ComparedOperation, Comparison};
 pub use cores::Cores;

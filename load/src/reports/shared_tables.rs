@@ -1,9 +1,8 @@
 //! Describes the tables that both sides of a split use, in the same words in every report.
 
+use cleave_load_analysis::statements::SharedTable;
 use cleave_report::document::{Section, Table};
 use cleave_report::format;
-
-use crate::statistics::statements::SharedTable;
 
 /// Says what a shared table means, and how to avoid it.
 const MEANING: &str = "The split works, but its sides are not independent: they need the same database, and a \

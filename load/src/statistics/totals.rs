@@ -2,6 +2,8 @@
 
 use std::ops::Add;
 
+use cleave_load_analysis::statements::TracedStatements;
+use cleave_load_analysis::traced_calls::TracedCalls;
 use cleave_load_generator::capacity::CapacityOutcome;
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::journal::Attempt;
@@ -16,9 +18,7 @@ use crate::node::query_counter::QueryCounts;
 use crate::node::server_stats::{ServerStats, Traffic};
 use crate::statistics::distribution::Distribution;
 use crate::statistics::services::ServiceTotals;
-use crate::statistics::statements::TracedStatements;
 use crate::statistics::timeline::BlockTimeline;
-use crate::statistics::traced_calls::TracedCalls;
 
 /// Totals of one placement.
 #[derive(Debug, Clone, Default)]

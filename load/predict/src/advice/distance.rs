@@ -4,7 +4,7 @@
 
 use std::cmp::Reverse;
 
-use cleave_load::reports::verdict::gain::SHARE_MIN;
+use cleave_load_analysis::verdict::gain::SHARE_MIN;
 use cleave_protocol::api::advice::{SplitVerdict, WorkCause, WorkItem};
 use cleave_protocol::api::predictions::RankedBoundary;
 use cleave_report::format::{list, plural};

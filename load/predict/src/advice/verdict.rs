@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use cleave_load::reports::verdict::gain::{LARGE_SHARE, Shares};
-use cleave_load::statistics::statements::LOOP_MIN;
+use cleave_load_analysis::statements::LOOP_MIN;
+use cleave_load_analysis::verdict::gain::{LARGE_SHARE, Shares};
 use cleave_protocol::api::advice::{CalledFunction, SplitAdvice, SplitVerdict};
 use cleave_report::format::{count, list, noun, plural, whole_percent};
 

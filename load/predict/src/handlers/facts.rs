@@ -83,7 +83,7 @@ fn use_measured_overheads(edges: &mut [PricedEdge], spans: &[Span]) {
 
 #[cfg(test)]
 mod tests {
-    use cleave_load::statistics::traced_calls::{TracedCalls, TracedRequest};
+    use cleave_load_analysis::traced_calls::{TracedCalls, TracedRequest};
     use cleave_protocol::external::{DB_QUERY_TEXT, DB_TABLES_WRITTEN};
     use cleave_protocol::span::{Link, Value};
     use cleave_protocol::{HandlerName, SpanId, SpanKind, Transport};

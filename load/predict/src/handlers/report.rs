@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cleave_common::statistics::median;
 use cleave_load::reports::report::{indented_json, warnings};
-use cleave_load::statistics::statements::SharedTable;
+use cleave_load_analysis::statements::SharedTable;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::Build;
 use cleave_protocol::api::load_tests::LoadWarning;

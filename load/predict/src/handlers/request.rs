@@ -8,7 +8,7 @@ use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use cleave_call::telemetry::fields;
-use cleave_load::statistics::loops::Repeated;
+use cleave_load_analysis::loops::Repeated;
 use cleave_protocol::api::traces::{SpanRow, TraceDetail};
 use cleave_protocol::span::Stages;
 use cleave_protocol::{EdgeName, HandlerName, NodeName, Span, SpanKind, SpanStatus, TraceId, Transport};

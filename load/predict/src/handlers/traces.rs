@@ -7,7 +7,7 @@ use std::time::Instant;
 use anyhow::Context;
 use cleave_call::telemetry::fields;
 use cleave_load::node::api::Api;
-use cleave_load::statistics::statements::TracedStatements;
+use cleave_load_analysis::statements::TracedStatements;
 use cleave_load_generator::stop::Stop;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::event_log::{ENTRIES_MAX, EventKind};

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use cleave_load::statistics::statements::{LOOP_MIN, TRANSACTION_CONTROL};
+use cleave_load_analysis::statements::{LOOP_MIN, TRANSACTION_CONTROL};
 use cleave_protocol::TraceId;
 use cleave_protocol::api::advice::CalledFunction;
 use cleave_protocol::api::predictions::{CallLoop, PricedEdgeKind};

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use cleave_load_analysis::traced_calls::TracedCalls;
+
 use crate::node::floor::Floor;
 use crate::reports::report::Report;
-use crate::statistics::traced_calls::TracedCalls;
 
 const LENGTH: Duration = Duration::from_millis(400);
 /// Longest pause between two requests, so that a low rate gives enough round trips. A core is asleep by then.

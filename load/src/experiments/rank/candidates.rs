@@ -6,12 +6,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use cleave_load_analysis::verdict::GAIN_PER_HANDLER;
+use cleave_load_analysis::verdict::gain::Shares;
 use cleave_protocol::{Cut, HandlerName};
 
 use super::survey::{Handlers, Survey};
 use crate::reports::ranking::CUTS_MAX;
-use crate::reports::verdict::GAIN_PER_HANDLER;
-use crate::reports::verdict::gain::Shares;
 
 /// Returns the typed cuts, and then the most promising others. `bound` has the handlers that no placement can separate.
 pub(super) fn choose(survey: &Survey, bound: &[Handlers], typed: &[Cut]) -> Vec<Cut> {

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use cleave_common::statistics::{Difference, LOOKS_MAX, Test, Verdict};
+use cleave_load_analysis::statements::TracedStatements;
+use cleave_load_analysis::verdict::gain::SHARE_MIN;
 use cleave_load_generator::progress::Event;
 use cleave_protocol::api::load_tests::LoadEstimate;
 use cleave_protocol::api::placement::{Mode, Placement};
@@ -16,8 +18,6 @@ use crate::node::edges;
 use crate::reports::plan::{Measurement, RankingPlan, RunPlan};
 use crate::reports::ranking::{Obstacle, ObstacleKind, OperationChange, RankedCut, Ranking, SharedState};
 use crate::reports::report::{ComparedOperation, Comparison, PlacementResult, Report};
-use crate::reports::verdict::gain::SHARE_MIN;
-use crate::statistics::statements::TracedStatements;
 
 /// Number of the last rounds whose traces are read.
 const TRACED_ROUNDS: usize = 2;

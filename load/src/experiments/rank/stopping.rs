@@ -1,9 +1,9 @@
 //! Says whether more precision could still change the verdict of a ranking. Pure.
 
+use cleave_load_analysis::verdict::Decision;
 use cleave_protocol::Cut;
 
 use crate::reports::ranking::{RankedCut, Ranking};
-use crate::reports::verdict::Decision;
 
 /// Returns true if the verdict is decided, and stays the same with the chosen cut at the bad end of its intervals and all
 /// others at their good end. `share_errors` has half the interval of the CPU share of each cut, in their order.
@@ -40,7 +40,7 @@ mod tests {
     use cleave_protocol::api::placement::Placement;
 
     use super::*;
-    use crate::reports::verdict::Change;
+    use cleave_load_analysis::verdict::Change;
 
     /// Each cut has its CPU share, and the interval of the percent that it adds. A tenth of the requests use it.
     fn ranking(cuts: &[(f64, (f64, f64))]) -> Ranking {

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cleave_load_analysis::statements::{LOOP_MIN, TracedStatements};
 use cleave_protocol::{HandlerName, SpanKind, Transport};
 
 use crate::experiments::traced_trials::{RequestTraces, TracedTrial};
-use crate::statistics::statements::{LOOP_MIN, TracedStatements};
 
 pub(super) type Handlers = BTreeSet<HandlerName>;
 

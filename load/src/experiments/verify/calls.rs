@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use cleave_load_analysis::statements::TracedStatements;
 use cleave_protocol::api::traces::TraceDetail;
 use cleave_protocol::{HandlerName, SpanKind};
 
 use super::replay::Exchange;
 use crate::node::api::Api;
-use crate::statistics::statements::TracedStatements;
 
 /// Time to wait for the spans of a replay.
 const WAIT_MAX: Duration = Duration::from_secs(3);

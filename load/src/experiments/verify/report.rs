@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cleave_load_analysis::statements::SharedTable;
 use cleave_protocol::api::Build;
 use cleave_report::document::{Document, Section, Table};
 use cleave_report::format::{plural, sentences};
@@ -10,7 +11,6 @@ use serde::Serialize;
 use super::finding::{Finding, FindingKind};
 use crate::reports::report::{EXIT_DIFFERENCES, indented_json};
 use crate::reports::shared_tables;
-use crate::statistics::statements::SharedTable;
 
 /// Version of the JSON schema.
 pub(super) const SCHEMA: u32 = 1;

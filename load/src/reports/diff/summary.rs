@@ -2,10 +2,10 @@
 
 use std::cmp::Reverse;
 
+use cleave_load_analysis::statements::LOOP_MIN;
 use cleave_report::format;
 
 use super::{CallsDiff, Change, EdgeTimeDiff, Metric, MetricDiff, OperationDiff, PlacementDiff, RunDiff};
-use crate::statistics::statements::LOOP_MIN;
 
 /// Kind of a finding. The summary leads with the first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,6 +1,7 @@
 //! Describes a report for people, the most important part first.
 
 use cleave_common::statistics::Verdict;
+use cleave_load_analysis::verdict::Decision;
 use cleave_protocol::api::load_tests::{LoadSummary, LoadWarningKind};
 use cleave_report::document::{Document, Section};
 use cleave_report::format;
@@ -12,7 +13,6 @@ use super::{
 };
 use crate::reports::diff::RunDiff;
 use crate::reports::faults::FaultReport;
-use crate::reports::verdict::Decision;
 use crate::reports::{scale, sizes};
 
 impl Report {

@@ -3,11 +3,11 @@
 mod rows;
 
 use cleave_common::statistics::Verdict;
+use cleave_load_analysis::traced_calls::AwaitedCalls;
 use cleave_report::document::{BarPart, Cell, Section, Table, Tone};
 use cleave_report::format;
 
 use super::{Comparison, PlacementResult, Report};
-use crate::statistics::traced_calls::AwaitedCalls;
 
 /// Number of edges in the answer of a plain run, those that cost most.
 pub(super) const COSTLIEST: usize = 3;

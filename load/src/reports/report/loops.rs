@@ -1,11 +1,11 @@
 //! Describes the N+1 patterns of a run: the costliest in a sentence, and all of them in a table.
 
+use cleave_load_analysis::loops::{Loop, Repeated};
+use cleave_load_analysis::statements::LOOP_MIN;
 use cleave_report::document::{Section, Table};
 use cleave_report::format;
 
 use super::{PlacementResult, Report};
-use crate::statistics::loops::{Loop, Repeated};
-use crate::statistics::statements::LOOP_MIN;
 
 /// Most characters of a statement in a table and in a sentence. JSON has all.
 const TABLE_CHARS_MAX: usize = 400;
@@ -124,7 +124,7 @@ fn shortened(text: &str, chars_max: usize) -> String {
 mod tests {
     use super::*;
     use crate::reports::report::tests::comparison;
-    use crate::statistics::loops::tests::sequential_loop;
+    use cleave_load_analysis::test_traces::sequential_loop;
 
     #[test]
     fn full_screen_names_the_loop_and_what_batching_saves() {

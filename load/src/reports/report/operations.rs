@@ -1,5 +1,6 @@
 //! Results of each operation of the scenario: the time that a user waits for it.
 
+use cleave_load_analysis::traced_calls::AwaitedCalls;
 use cleave_load_generator::recorder::OperationRecord;
 use cleave_report::document::{Section, Table};
 use cleave_report::format;
@@ -7,7 +8,6 @@ use cleave_report::waterfall::Waterfall;
 use serde::{Deserialize, Serialize};
 
 use super::{Latency, PlacementResult, Report};
-use crate::statistics::traced_calls::AwaitedCalls;
 
 const POOLED: &str = "p50 is the median that the comparison uses. The other percentiles are of all rounds together, and \
                       can differ from those of the comparison.";

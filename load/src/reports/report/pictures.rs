@@ -1,9 +1,9 @@
 //! The map and a typical request of each side of a report.
 
+use cleave_load_analysis::traced_calls::EdgeStats;
 use cleave_report::document::{SideEdge, SidePicture};
 
 use super::{PlacementResult, Report};
-use crate::statistics::traced_calls::EdgeStats;
 
 /// Returns the pictures of the sides that have traces. Their requests are those of this operation.
 pub(super) fn of_sides(report: &Report, operation: Option<&str>) -> Vec<SidePicture> {

@@ -1,5 +1,6 @@
 //! `Queries`: the SQL statements of a placement. Their number is counted; loops and shared tables come from traces.
 
+use cleave_load_analysis::statements::{QueryLoop, SharedTable};
 use cleave_protocol::HandlerName;
 use cleave_report::document::{Section, Table};
 use cleave_report::format;
@@ -7,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use super::Report;
 use crate::reports::shared_tables;
-use crate::statistics::statements::{QueryLoop, SharedTable};
 use crate::statistics::totals::PlacementTotals;
 
 /// Statements of one placement.
@@ -122,8 +122,8 @@ fn counts_section(report: &Report) -> Option<Section> {
 mod tests {
     use super::*;
     use crate::reports::report::PlacementResult;
-    use crate::statistics::statements::TracedStatements;
-    use crate::statistics::statements::tests::{ITEM, loop_and_shared_table};
+    use cleave_load_analysis::statements::TracedStatements;
+    use cleave_load_analysis::test_traces::{ITEM, loop_and_shared_table};
 
     fn report(statements: TracedStatements) -> Report {
         let mut totals = PlacementTotals::new("apart", 0);

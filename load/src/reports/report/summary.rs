@@ -3,6 +3,7 @@
 //! A difference is named only with its interval or its verdict.
 
 use cleave_common::statistics::Verdict;
+use cleave_load_analysis::traced_calls::AwaitedCalls;
 use cleave_protocol::TransportOptions;
 use cleave_protocol::api::placement::Mode;
 use cleave_report::format;
@@ -10,7 +11,6 @@ use cleave_report::format;
 use super::comparison::CPU;
 use super::{ComparedOperation, Comparison, PlacementResult, Report, answers, edges, peak, ranking};
 use crate::reports::scale;
-use crate::statistics::traced_calls::AwaitedCalls;
 
 const CPU_UNKNOWN: &str = "not known, because of other traffic";
 const ONLY_OWN_HOPS: &str =

@@ -1,12 +1,12 @@
 //! Tests of the JSON schema, the text and the exit codes.
 
 use cleave_common::statistics::Verdict;
+use cleave_load_analysis::traced_calls::{AwaitedCalls, EdgeStats};
 
 use super::*;
 use crate::reports::report::levels::LevelResult;
 use crate::statistics::bottleneck::ScheduleError;
 use crate::statistics::knee::Knee;
-use crate::statistics::traced_calls::{AwaitedCalls, EdgeStats};
 
 const GOLDEN: &str = include_str!("golden.json");
 

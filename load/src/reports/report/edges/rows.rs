@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use cleave_load_analysis::traced_calls::AwaitedCalls;
 use cleave_report::document::BarPart;
-
-use crate::statistics::traced_calls::AwaitedCalls;
 
 /// Number of named rows that a screen has room for.
 const ROWS: usize = 5;

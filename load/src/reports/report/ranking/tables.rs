@@ -1,10 +1,10 @@
 //! The tables of a ranking: all cuts, the reason for the place of each, and the operations of the best one.
 
+use cleave_load_analysis::verdict::{Change, Judgement, Standing};
 use cleave_report::document::{Cell, Section, Table, Tone};
 use cleave_report::format::{self, MeasuredChange, whole_percent};
 
 use crate::reports::ranking::{RankedCut, Ranking};
-use crate::reports::verdict::{Change, Judgement, Standing};
 
 const UNKNOWN: &str = "not known";
 const CUT: (&str, &str) = (

@@ -1,5 +1,7 @@
 //! The screen and the page of a ranking with known figures.
 
+use cleave_load_analysis::test_traces::sequential_loop;
+use cleave_load_analysis::verdict::Change;
 use cleave_protocol::api::placement::Placement;
 
 use super::*;
@@ -7,8 +9,6 @@ use crate::reports::changed_answers::ChangedAnswers;
 use crate::reports::ranking::{LeftOut, OperationChange};
 use crate::reports::report::tests::comparison;
 use crate::reports::sizes::ServiceUsage;
-use crate::reports::verdict::Change;
-use crate::statistics::loops::tests::sequential_loop;
 
 /// Returns a change whose interval is 100 µs to each side.
 fn change(base_ms: f64, added_ms: f64) -> Change {

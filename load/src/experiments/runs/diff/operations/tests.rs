@@ -4,6 +4,7 @@ use std::f64::consts::TAU;
 use std::time::{Duration, Instant};
 
 use cleave_common::statistics::percentile;
+use cleave_load_analysis::traced_calls::AwaitedCalls;
 use cleave_load_generator::duration_sample::DurationSample;
 use cleave_load_model::schedule::splitmix64;
 
@@ -13,7 +14,6 @@ use crate::experiments::runs::junit;
 use crate::reports::calls::{EdgeCalls, OperationCalls};
 use crate::reports::diff::RunDiff;
 use crate::reports::report::{EXIT_WORSE_THAN_BASELINE, Latency, Report};
-use crate::statistics::traced_calls::AwaitedCalls;
 
 /// Number of simulated pairs of runs for each setting.
 const PAIRS: u64 = 100;

@@ -63,7 +63,7 @@ struct LoopSum {
 }
 
 impl TracedLoops {
-    pub(super) fn add(&mut self, trace: &TraceDetail) {
+    pub(crate) fn add(&mut self, trace: &TraceDetail) {
         let mut by_call: BTreeMap<_, Vec<&SpanRow>> = BTreeMap::new();
         for row in &trace.spans {
             let span = &row.span;
@@ -160,4 +160,4 @@ fn covered_ns(rows: &[&SpanRow]) -> u64 {
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

@@ -167,4 +167,4 @@ impl TracedStatements {
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

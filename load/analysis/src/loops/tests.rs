@@ -1,37 +1,9 @@
-//! Traces with known loops of calls. Also creates them for other tests.
+//! Tests with known loops of calls.
 
-use cleave_load_generator::test_server::traces::{call, trace};
 use cleave_protocol::SpanId;
 
 use super::*;
-
-/// Returns calls of 1 ms from `pricing` to `stock`, each with an overhead of 100 µs, which begin `gap_ns` apart.
-fn calls(count: u64, gap_ns: u64) -> Vec<SpanRow> {
-    let row = |index| {
-        let mut row = call("pricing", "stock", Transport::Quic, 100_000);
-        row.span.name = "shop:stock/api.get-item".into();
-        row.span.parent_id = Some(SpanId(1));
-        row.span.start_unix_ns = index * gap_ns;
-        row.span.duration_ns = 1_000_000;
-        row
-    };
-    (0..count).map(row).collect()
-}
-
-fn loops_of(traces: Vec<Vec<SpanRow>>) -> Vec<Loop> {
-    let mut loops = TracedLoops::default();
-    for (rows, id) in traces.into_iter().zip(1..) {
-        let mut request = trace(rows);
-        request.summary.trace_id = TraceId(id);
-        loops.add(&request);
-    }
-    loops.ranked()
-}
-
-/// Returns the loop of 21 calls, with a pause of 1 ms after each.
-pub(crate) fn sequential_loop() -> Vec<Loop> {
-    loops_of(vec![calls(21, 2_000_000)])
-}
+use crate::test_traces::{calls, loops_of, sequential_loop};
 
 #[test]
 fn batch_saves_from_the_overhead_to_the_time_of_all_calls_but_one() {

@@ -1,0 +1,10 @@
+//! Finds in traces what requests wait for, and judges cuts. Measurements and predictions share these rules.
+//!
+//! Invariant: nothing here does I/O or reads a clock.
+
+pub mod loops;
+pub mod statements;
+#[cfg(any(test, feature = "test-util"))]
+pub mod test_traces;
+pub mod traced_calls;
+pub mod verdict;
