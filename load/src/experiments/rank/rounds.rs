@@ -113,7 +113,7 @@ impl<'r> Rounds<'r> {
         }
     }
 
-    /// Runs one round with parts of about this length. Returns false if the ranking must end. The round then does not count.
+    /// Runs one round with parts of about this length. Returns false, and drops the round, if the ranking must end.
     pub(super) async fn run(&mut self, part: Duration) -> anyhow::Result<bool> {
         let round = self.count();
         let mut parts = Vec::new();

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use cleave_common::statistics::{Difference, Estimate, Test, median};
+use cleave_common::statistics::{Difference, Estimate, OBSERVATIONS_MIN, Test, median};
 use cleave_load_generator::journal::Attempt;
 use cleave_load_generator::recorder::nanos;
 use cleave_load_model::scenario::Scenario;
@@ -94,6 +94,11 @@ impl Samples {
     }
 
     fn cpu_time_without(&self, mix: &[f64], omitted: Option<usize>) -> Option<CpuTime> {
+        // The idle time that is subtracted varies too much for fewer rounds.
+        if self.0.len() < OBSERVATIONS_MIN {
+            return None;
+        }
+
         let all_ns = self
             .per_request(mix, omitted, |part| Some(part.cpu_time?.all_ns))?
             .max(0.0);
@@ -232,6 +237,13 @@ mod tests {
         split.0[3][0].cpu_time = None;
         assert_eq!(split.added_cpu_time(&monolith(), &MIX, Test::new(1)), None);
         assert_eq!(split.cpu_share(&monolith(), &MIX), None);
+    }
+
+    #[test]
+    fn stopped_run_has_no_cpu_time() {
+        let mut stopped = monolith();
+        stopped.0.pop();
+        assert_eq!(stopped.cpu_time(&MIX), None);
     }
 
     #[test]
