@@ -91,7 +91,7 @@ impl TracedStatements {
         messages.iter().chain([request]).for_each(|trace| self.add(trace));
     }
 
-    fn add(&mut self, trace: &TraceDetail) {
+    pub(crate) fn add(&mut self, trace: &TraceDetail) {
         self.traces += 1;
         self.loops.add(trace);
 
