@@ -189,14 +189,24 @@ fn work_items(section: &Section) -> Vec<Item> {
 }
 
 /// Returns the heading with the first rows of a table, and each further row. A few rows stay together, because they may
-/// be the parts of a sum.
+/// be the parts of a sum. But they take at most half of the screen, or wrapped rows would leave no room for any.
 fn section_items(section: &Section) -> Vec<Item> {
     const TOGETHER: usize = 7;
+    /// The head of a table and its first row.
+    const TOGETHER_MIN: usize = 2;
+
     let mut rows = match &section.table {
         Some(table) => text::table_rows(table, WIDTH),
         None => section.paragraphs.iter().map(|text| wrap(text, WIDTH)).collect(),
     };
-    let further = rows.split_off(rows.len().min(TOGETHER));
-    let first = [wrap(&section.heading, WIDTH), rows.concat()].concat();
+
+    let heading = wrap(&section.heading, WIDTH);
+    let mut together = rows.len().min(TOGETHER);
+    while together > TOGETHER_MIN && heading.len() + rows[..together].concat().len() > HEIGHT / 2 {
+        together -= 1;
+    }
+
+    let further = rows.split_off(together);
+    let first = [heading, rows.concat()].concat();
     [vec![first], further].concat()
 }

@@ -161,6 +161,21 @@ fn heading_says_how_many_rows_the_screen_shows() {
     assert!(screen(shown).contains("Parts\n"), "{}", screen(shown));
 }
 
+#[test]
+fn table_with_wrapped_rows_is_shortened_and_not_left_out() {
+    let four_lines = vec!["x".repeat(60); 4].join(" ");
+    let mut table = Table::new(&[("cut", "Its handlers.")]);
+    (0..8).for_each(|_| table.row([four_lines.as_str()]));
+    let document = Document {
+        sections: vec![Section::with_table("Cuts", table)],
+        ..Document::default()
+    };
+
+    let screen = document.to_screen();
+
+    assert!(screen.contains("Cuts, 4 of 8 rows\n"), "{screen}");
+}
+
 /// Every mode of `cleave load` is a document, so no result can exceed the screen. Warnings add lines.
 #[test]
 fn any_document_fits_one_screen() {
