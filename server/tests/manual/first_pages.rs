@@ -160,8 +160,10 @@ fn run(reader: &mut Reader, command: &str) {
         ["cleave", "load", "--split" | "--compare", ..] | ["cleave", "compare", "--split", ..] => {
             measure(reader, command)
         }
-        // The fewest rounds do, because no verdict is checked.
-        ["cleave", "compare", "--rank", ..] => measure(reader, &format!("{command} --duration 1s")),
+        // One operation and the fewest rounds do, because no verdict is checked.
+        ["cleave", "compare", "--rank", ..] => {
+            measure(reader, &format!("{command} --target / --duration 1s"))
+        }
         ["cleave", "compare", ..] => reader.run(&format!("{command} || [ $? = {GENERATOR_WAS_LATE} ]"), None),
         ["cleave", "predict", "--traces", "traces/", ..] => {
             write_traces(&reader.directory().join("traces"));
