@@ -53,32 +53,15 @@ fn predicts_a_split_and_measures_its_error() {
     );
 
     // The measured placement has taught it what such calls cost.
-    let mut visitor = home.visitor();
-    for _ in 0..60 {
-        visitor.get("/");
-    }
-    let report = wait_for("enough stored requests", || {
-        let ran = predict(&home, &["--split", "catalog", "--json"]);
-        if ran.stdout.is_empty() { Err(ran.stderr) } else { Ok(ran.json()) }
-    });
+    let report = predict(&home, &["--split", "cart+catalog", "--json"]).ok().json();
+    assert_eq!(report["to"], "groups [cart, catalog]");
     assert_eq!(report["transports"][0]["basis"], json!("calls"), "{report}");
     assert!(report["total"]["measured"].is_null(), "{report}");
 
-    joins_split_handlers(&home);
     batches_calls_of_handlers(&home);
     proposes_a_placement(&home);
     answers_for_stored_traces_as_for_files(&home);
     keeps_the_requests_of_earlier_placements(&home);
-}
-
-fn joins_split_handlers(home: &Home) {
-    for change in [
-        &["--split", "cart,catalog", "--merge", "cart,catalog"][..],
-        &["--split", "cart+catalog"],
-    ] {
-        let report = predict(home, &[&["--json"][..], change].concat()).ok().json();
-        assert_eq!(report["to"], "groups [cart, catalog]", "{change:?}");
-    }
 }
 
 /// The page of a product reads each recommended one.
@@ -99,8 +82,7 @@ fn batches_calls_of_handlers(home: &Home) {
 }
 
 fn keeps_the_requests_of_earlier_placements(home: &Home) {
-    let is_estimated = |change: &str| {
-        let report = predict(home, &["--split", change, "--json"]).ok().json();
+    let is_estimated = |report: &Value| {
         report["notes"]
             .to_string()
             .contains("ran in an earlier placement")
@@ -108,12 +90,17 @@ fn keeps_the_requests_of_earlier_placements(home: &Home) {
 
     home.place(&json!({"mode": "groups", "groups": [["catalog"]]}));
     wait_for("the placement in the event log", || {
-        is_estimated("cart")
+        let report = predict(home, &["--split", "cart", "--json"]).ok().json();
+        is_estimated(&report)
             .then_some(())
             .ok_or_else(|| "no request is estimated".to_owned())
     });
+
     home.place(&json!({"mode": "together"}));
-    assert!(!is_estimated("catalog"));
+    let joined = ["--split", "cart,catalog", "--merge", "cart,catalog", "--json"];
+    let report = predict(home, &joined).ok().json();
+    assert_eq!(report["to"], "groups [cart, catalog]");
+    assert!(!is_estimated(&report), "{report}");
 }
 
 fn proposes_a_placement(home: &Home) {
