@@ -12,12 +12,12 @@ install_into() {
     esac
 }
 
-# Writes a tool in the version that VERSION names, and a library. Like pip and npm, it replaces files.
+# Writes a binary tool in the version that VERSION names, and a library. Like pip and npm, it replaces files.
 unpack() {
     mkdir -p "$1" "$2"
     rm -f "$1/code" "$2/code"
-    echo "tool ${VERSION:-1}" > "$1/code"
-    echo library > "$2/code"
+    printf 'tool %s\000' "${VERSION:-1}" > "$1/code"
+    printf 'library\000' > "$2/code"
 }
 
 build_into() {

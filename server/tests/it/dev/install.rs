@@ -155,11 +155,11 @@ fn added_handlers_share_equal_tools_and_nothing_else() {
         finish(machine.dev(&["--once"]).env("VERSION", "2")).ok();
         assert_eq!(
             [read(file("", tool)), read(file("web", tool))],
-            ["tool 1\n", "tool 2\n"]
+            ["tool 1\0", "tool 2\0"]
         );
 
         // The user has installed these packages.
-        write(&file("web", tool), "tool 1\n");
+        write(&file("web", tool), "tool 1\0");
         fs::remove_file(
             machine
                 .project
