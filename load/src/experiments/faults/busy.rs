@@ -14,7 +14,6 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use cleave_common::statistics::OBSERVATIONS_MIN;
 use cleave_load_generator::progress::Event;
-use cleave_protocol::Transport;
 use cleave_protocol::api::experiments::{CoreDivision, Overlay};
 use cleave_report::format;
 
@@ -119,7 +118,8 @@ impl Run<'_> {
 
         let mut edges = figures.iter().flat_map(|side| &side.edges);
         Ok(Ok(Loads {
-            has_messages: edges.any(|edge| edge.transport == Transport::Queue && edge.calls > 0),
+            has_messages: edges
+                .any(|edge| planning::carries_messages([&edge.caller, &edge.callee], edge.transport)),
             handlers: split.handlers.clone(),
             users: busy.users,
             operations,
@@ -147,6 +147,11 @@ impl Run<'_> {
 
     /// Runs the rounds if the handlers become busy, and writes their figures into the result.
     async fn compare(&self, split: &Split, loads: &Loads, busy: &mut Busy) -> anyhow::Result<BusyOutcome> {
+        (self.driver.sink)(&Event::Notice(format!(
+            "Sending the operations that need {} as fast as they are served, also those that write.",
+            format::list(&split.handlers)
+        )));
+
         let [base, other] = split.sides;
         let mut obstacle = None;
         for trial in 0..TRIALS {

@@ -71,10 +71,15 @@ impl Api {
 
     /// Returns true when its side has processed its messages, or false after the time limit.
     pub async fn wait_for_messages(&self, time_max: Duration) -> anyhow::Result<bool> {
+        self.wait_for_backlog(0, time_max).await
+    }
+
+    /// Returns true when its side has at most so many messages, or false after the time limit.
+    pub async fn wait_for_backlog(&self, messages_max: u64, time_max: Duration) -> anyhow::Result<bool> {
         let deadline = Instant::now() + time_max;
         while Instant::now() < deadline {
             let figures = self.side_figures(Freshness::LastReport).await?;
-            if figures.is_none_or(|figures| figures.backlog.messages == 0) {
+            if figures.is_none_or(|figures| figures.backlog.messages <= messages_max) {
                 return Ok(true);
             }
             tokio::time::sleep(POLL).await;

@@ -45,6 +45,8 @@ pub enum BusyOutcome {
     TooFewCores,
     /// The handlers do not use the cores that they get.
     TooLittleCpu,
+    /// Most of their operations fail before that.
+    Failing,
     /// Every operation needs the handlers.
     NoOtherOperations,
     /// The rate of the other operations is too low for a p95.
@@ -98,6 +100,7 @@ impl Busy {
                 );
             }
             BusyOutcome::TooFewCores => "the machine has too few free cores",
+            BusyOutcome::Failing => "most of its operations fail under full load",
             BusyOutcome::TooFewRequests => "they need a higher --rate",
             BusyOutcome::Untraced => "no trace shows which operations need it",
             BusyOutcome::OtherMachines => "processes of the sides run on other machines",

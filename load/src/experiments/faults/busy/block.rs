@@ -24,13 +24,13 @@ use super::judgement::{Block, Usage};
 use super::planning::Operations;
 use crate::experiments::driver::Driver;
 use crate::experiments::faults::Run;
-use crate::node::api::{Api, Freshness};
+use crate::node::api::Api;
 use crate::node::server_stats::StatsReader;
 use crate::node::sides::NO_TOKEN;
 
 /// Time in which the busy operations reach their handlers before the others count.
 const LEAD: Duration = Duration::from_millis(50);
-/// Pause of a user after a failure, and between two looks at the messages of a side.
+/// Pause of a user after a failure.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Longest wait for the messages of a block.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
@@ -112,9 +112,9 @@ impl Run<'_> {
             closed_loop.is_over.store(true, Ordering::Relaxed);
             anyhow::Ok((sent?, after?))
         };
-        let (succeeded, measured) = tokio::join!(join_all(users), measuring);
+        let (counts, measured) = tokio::join!(join_all(users), measuring);
         let ((attempts, outside), after) = measured?;
-        let _ = tokio::time::timeout(DRAIN_MAX, closed_loop.wait_for_messages(0)).await;
+        closed_loop.wait_for_messages(0).await;
 
         let time = |attempt: &Attempt| nanos(attempt.ended - attempt.began);
         let wait = |attempt: &Attempt| match attempt.failure {
@@ -128,7 +128,8 @@ impl Run<'_> {
                 .filter(|attempt| attempt.failure.is_some())
                 .count() as u64,
             outside_ns: outside.iter().map(time).collect(),
-            busy_succeeded: succeeded.into_iter().sum(),
+            busy_succeeded: counts.iter().map(|(succeeded, _)| succeeded).sum(),
+            busy_failed: counts.iter().map(|(_, failed)| failed).sum(),
             busy_seconds: before.at.elapsed().as_secs_f64(),
             usage: after.since(&before),
         })
@@ -183,13 +184,13 @@ async fn send_outside(driver: &Driver<'_>, during: &OpenLoopPlan) -> anyhow::Res
 }
 
 impl ClosedLoop<'_> {
-    /// Performs the operations of one user until the block is over. Returns the number of those that succeeded.
-    async fn run(&self, user: u64) -> u64 {
+    /// Performs the operations of one user until the block is over. Returns how many succeeded and failed.
+    async fn run(&self, user: u64) -> (u64, u64) {
         let weights = self.work.scenario.weights();
         let mut session = Session::new(user);
-        let mut succeeded = 0;
+        let (mut succeeded, mut failed) = (0, 0);
         for arrival in Schedule::new(splitmix64(self.seed, user), Arrivals::Constant, 1.0, &weights) {
-            let _ = tokio::time::timeout(DRAIN_MAX, self.wait_for_messages(self.loads.users as u64)).await;
+            self.wait_for_messages(self.loads.users as u64).await;
             if self.is_over.load(Ordering::Relaxed) {
                 break;
             }
@@ -201,20 +202,19 @@ impl ClosedLoop<'_> {
             if samples.iter().all(|sample| sample.outcome.is_ok()) {
                 succeeded += 1;
             } else {
+                failed += 1;
                 tokio::time::sleep(PAUSE).await;
             }
         }
-        succeeded
+        (succeeded, failed)
     }
 
     /// Waits until the side has at most so many messages. Without that, a busy handler behind a queue would get more of
     /// them than it can process before the side ends, and leave them to the operator's handlers.
     async fn wait_for_messages(&self, most: u64) {
-        while self.loads.has_messages
-            && let Ok(Some(figures)) = self.api.side_figures(Freshness::LastReport).await
-            && figures.backlog.messages > most
-        {
-            tokio::time::sleep(PAUSE).await;
+        if self.loads.has_messages {
+            // The reading after the block reports a node that does not answer.
+            let _ = self.api.wait_for_backlog(most, DRAIN_MAX).await;
         }
     }
 }

@@ -18,8 +18,9 @@ pub(super) struct Block {
     pub(super) others_failed: u64,
     /// The time of each request that the ingress has answered itself.
     pub(super) outside_ns: Vec<u64>,
-    /// Number of busy operations that succeeded, and the time until the last one ended.
+    /// Number of busy operations that succeeded and failed, and the time until the last one ended.
     pub(super) busy_succeeded: u64,
+    pub(super) busy_failed: u64,
     pub(super) busy_seconds: f64,
     pub(super) usage: Usage,
 }
@@ -44,6 +45,12 @@ pub(super) fn check_saturation(busy: &mut Busy, blocks: &[Block]) -> Option<Busy
     busy.cpu_use = Some(own.min(1.0));
     if own >= BUSY_SHARE {
         return None;
+    }
+
+    // A refused request, as beyond the rate limit of a route, does not show how much the handlers can work.
+    let count = |figure: fn(&Block) -> u64| blocks.iter().map(figure).sum::<u64>();
+    if count(|block| block.busy_failed) > count(|block| block.busy_succeeded) {
+        return Some(BusyOutcome::Failing);
     }
 
     // If they need more than the rest of their side, then processes outside of it have taken their cores.
@@ -170,6 +177,29 @@ mod tests {
             outcome(side([2; 6], 11), side([1; 6], 1)),
             BusyOutcome::TooFewCores
         );
+    }
+
+    #[test]
+    fn idle_handlers_are_not_called_light_if_their_operations_fail() {
+        let check = |busy_succeeded, busy_failed| {
+            let mut busy = Busy {
+                cores: 2,
+                own_cores: 1,
+                ..Busy::default()
+            };
+            let block = Block {
+                busy_succeeded,
+                busy_failed,
+                usage: Usage {
+                    seconds: 1.0,
+                    ..Usage::default()
+                },
+                ..Block::default()
+            };
+            check_saturation(&mut busy, &[block])
+        };
+        assert_eq!(check(5, 95), Some(BusyOutcome::Failing));
+        assert_eq!(check(95, 5), Some(BusyOutcome::TooLittleCpu));
     }
 
     #[test]

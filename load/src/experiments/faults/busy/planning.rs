@@ -6,8 +6,8 @@ use cleave_common::statistics::OBSERVATIONS_MIN;
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::journal::Attempt;
 use cleave_load_model::scenario::Scenario;
-use cleave_protocol::HandlerName;
 use cleave_protocol::api::side_figures::SideFigures;
+use cleave_protocol::{HandlerName, Transport};
 
 use crate::node::side::Side;
 use crate::reports::faults::BusyOutcome;
@@ -75,6 +75,11 @@ pub(super) fn cores(sides: &[SideFigures]) -> Result<u32, BusyOutcome> {
         Some(..2) => Err(BusyOutcome::TooFewCores),
         Some(cores) => Ok(cores),
     }
+}
+
+/// Returns true for a queued edge, and for the edges of handlers that send or consume messages themselves.
+pub(super) fn carries_messages(ends: [&HandlerName; 2], transport: Transport) -> bool {
+    transport == Transport::Queue || ends.contains(&&HandlerName::queue())
 }
 
 pub(super) fn users(own_cores: u32) -> usize {
@@ -184,6 +189,15 @@ mod tests {
         assert_eq!(side("side-1.ad", Some(1)), Err(BusyOutcome::TooFewCores));
         assert_eq!(side("side-1.ad", None), Err(BusyOutcome::Unsupported));
         assert_eq!(side("side-1.ad@far", Some(8)), Err(BusyOutcome::OtherMachines));
+    }
+
+    #[test]
+    fn messages_need_no_queued_edge() {
+        let (web, queue) = (&names("web")[0], &HandlerName::queue());
+        assert!(carries_messages([web, web], Transport::Queue));
+        assert!(carries_messages([queue, web], Transport::Direct));
+        assert!(carries_messages([web, queue], Transport::Direct));
+        assert!(!carries_messages([web, web], Transport::Direct));
     }
 
     #[test]
