@@ -310,14 +310,25 @@ async fn trial_side<'l>(
     Ok(Some(TrialSide { lease, base }))
 }
 
+/// Returns the time limit for the costs of a comparison.
+fn budget_of_costs(experiment: &Experiment) -> Duration {
+    let usual = match experiment.kind {
+        Kind::Knee(_) => KNEE_DURATION,
+        _ if !experiment.sides.has_focus() => COMPARE_DURATION,
+        // The costs and the benefits are two questions, which share the time.
+        _ if experiment.faults.is_some() => FOCUS_DURATION / 2,
+        _ => FOCUS_DURATION,
+    };
+    experiment.load.duration_ns.map_or(usual, Duration::from_nanos)
+}
+
 async fn compare_costs(experiment: &Experiment, setting: &Setting, lease: &Lease) -> anyhow::Result<Report> {
     let Experiment { load, sides, .. } = experiment;
-    let (slo, usual_budget) = match &experiment.kind {
-        Kind::Knee(slo) => (Some(slo.clone()), KNEE_DURATION),
-        _ if sides.has_focus() => (None, FOCUS_DURATION),
-        _ => (None, COMPARE_DURATION),
+    let slo = match &experiment.kind {
+        Kind::Knee(slo) => Some(slo.clone()),
+        _ => None,
     };
-    let budget = load.duration_ns.map_or(usual_budget, Duration::from_nanos);
+    let budget = budget_of_costs(experiment);
     let mut timing = ComparisonTiming::within(budget, setting.sides.len());
     timing.warmup = load.warmup_ns.map_or(timing.warmup, Duration::from_nanos);
 
@@ -353,4 +364,23 @@ async fn compare_costs(experiment: &Experiment, setting: &Setting, lease: &Lease
         });
     }
     compare::run(&compare, lease).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reports::experiment::FaultChoice;
+
+    #[test]
+    fn costs_leave_half_of_the_default_time_to_the_faults() {
+        let mut experiment = Experiment::default();
+        experiment.sides.split.push("cart".parse().unwrap());
+        assert_eq!(budget_of_costs(&experiment).as_millis(), 45_000);
+
+        experiment.faults = Some(FaultChoice::default());
+        assert_eq!(budget_of_costs(&experiment).as_millis(), 22_500);
+
+        experiment.load.duration_ns = Some(60_000_000_000);
+        assert_eq!(budget_of_costs(&experiment).as_millis(), 60_000);
+    }
 }

@@ -105,7 +105,7 @@ pub struct LoadArgs {
     /// Time to measure.
     ///
     /// With --peak, length of the peak; in a comparison, time limit of the whole run, unless six rounds need longer
-    /// [default: 30s; with --compare, 90s; with --split, 45s; with --find-knee, 300s]
+    /// [default: 30s; with --compare, 90s; with --split, 45s, or half before --faults; with --find-knee, 300s]
     #[arg(long, value_name = "D", value_parser = measured_time)]
     duration: Option<Duration>,
 

@@ -116,7 +116,7 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "R", value_parser = rate)]
     rate: Option<f64>,
 
-    /// Time limit for the costs, unless six rounds need longer [default: 45s; 20s with files, unless they are ranked]
+    /// Time limit for the costs, unless six rounds need longer [default: 45s, or half with --faults; 20s with files, unless they are ranked]
     #[arg(long, value_name = "D", value_parser = measured_time)]
     duration: Option<Duration>,
 
