@@ -185,17 +185,19 @@ impl FaultChoice {
         let rate_per_s = rate_per_s.min(faults::RATE_MAX);
         let patience_ns = FaultPlan::usual_patience_ns(Some(costs));
         let fault_ns = FaultPlan::usual_fault_ns(&setting.options.scenario, rate_per_s, handlers.len() == 1);
-        let mut usual = vec![FaultKind::Killed, FaultKind::Slow];
-        usual.extend((!split.is_empty()).then_some(FaultKind::Busy));
-        FaultPlan {
+        let mut plan = FaultPlan {
             sides: setting.sides.clone(),
             rate_per_s,
-            kinds: self.kinds_or(&usual),
+            kinds: self.kinds_or(&[FaultKind::Killed, FaultKind::Slow]),
             // A slow request must fit into the fault, because it may call the handler only at its end.
             fault_ns: fault_ns.max(patience_ns),
             patience_ns,
             handlers,
+        };
+        if self.kinds.is_empty() && costs.focus().is_some() && plan.has_split() {
+            plan.kinds.push(FaultKind::Busy);
         }
+        plan
     }
 
     fn kinds_or(&self, default: &[FaultKind]) -> Vec<FaultKind> {

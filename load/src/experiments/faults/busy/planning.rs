@@ -12,6 +12,7 @@ use cleave_protocol::{HandlerName, Transport};
 use crate::node::side::Side;
 use crate::reports::faults::BusyOutcome;
 use crate::reports::focus::Focus;
+use crate::reports::plan::FaultPlan;
 
 /// Users for each core of the busy handlers. A monolith has twice as many cores, and a call waits for each of them.
 const USERS_PER_CORE: usize = 4;
@@ -37,6 +38,13 @@ pub(super) struct Operations {
     pub(super) others: Scenario,
     /// The part of the whole rate that the others have, in requests per second.
     pub(super) other_rate_per_s: f64,
+}
+
+impl FaultPlan {
+    /// Returns true if a side splits off one of its handlers, which can then be made busy.
+    pub(crate) fn has_split(&self) -> bool {
+        !splits(&self.sides, &self.handlers).is_empty()
+    }
 }
 
 /// Returns the processes that have one of these handlers, and that a side splits off. Its base is the first side with
@@ -174,6 +182,20 @@ mod tests {
             splits(&with_policies, &names("email")),
             [split([0, 2], "email"), split([1, 3], "email")]
         );
+    }
+
+    #[test]
+    fn named_placements_have_a_split_unless_they_merge() {
+        let plan = |modes: [Mode; 2]| FaultPlan {
+            sides: modes.map(Side::of_mode).into(),
+            rate_per_s: 1.0,
+            handlers: names("ad"),
+            kinds: Vec::new(),
+            fault_ns: 1,
+            patience_ns: 1,
+        };
+        assert!(plan([Mode::Together, Mode::Apart]).has_split());
+        assert!(!plan([Mode::Apart, Mode::Together]).has_split());
     }
 
     #[test]
