@@ -1,7 +1,7 @@
 //! `TracedLoops`: the N+1 patterns in traces, and what one call for all items would save. Pure.
 //!
-//! The traces do not say how much of a call's work is for its item. So a saving is a range: from the overhead of the
-//! repeated calls, which is what a prediction counts, to their whole time.
+//! The traces do not say how much of a call's work is for its item. So a saving is a range: from the round trips of the
+//! repeated calls to their whole time. A batch may have to copy the same values.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -137,11 +137,11 @@ fn saving_ns(rows: &[&SpanRow]) -> (u64, u64) {
     let most_ns = covered_ns(rows).saturating_sub(longest_ns);
 
     let awaited = others.iter().filter(|row| !row.critical.is_empty());
-    let overheads = awaited.map(|row| match row.span.stages {
-        Some(Stages::Caller(stages)) => stages.overhead(),
+    let round_trips = awaited.map(|row| match row.span.stages {
+        Some(Stages::Caller(stages)) => stages.send + stages.travel,
         _ => 0,
     });
-    (overheads.sum::<u64>().min(most_ns), most_ns)
+    (round_trips.sum::<u64>().min(most_ns), most_ns)
 }
 
 /// Returns the time in which at least one of the spans runs, so that concurrent calls count once.

@@ -23,6 +23,17 @@ fn batch_saves_from_the_overhead_to_the_time_of_all_calls_but_one() {
 }
 
 #[test]
+fn copying_the_values_is_no_sure_saving() {
+    let mut rows = calls(21, 2_000_000);
+    for row in &mut rows {
+        if let Some(Stages::Caller(stages)) = &mut row.span.stages {
+            stages.lower = 500_000;
+        }
+    }
+    assert_eq!(loops_of(vec![rows])[0].saving_ns, Some((2_000_000, 20_000_000)));
+}
+
+#[test]
 fn concurrent_calls_save_only_the_time_that_they_add() {
     let saving_ns = |gap_ns| loops_of(vec![calls(11, gap_ns)])[0].saving_ns;
 

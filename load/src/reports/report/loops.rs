@@ -18,7 +18,7 @@ const COLUMNS: [(&str, &str); 6] = [
     ("#time per call", "The time of these repetitions together."),
     (
         "#batching saves",
-        "Calculated: from the overhead of the repetitions, if the work for each item stays, to their whole time.",
+        "Calculated: from the round trips of the repetitions, if the work for each item stays, to their whole time.",
     ),
     (
         "#traces",
