@@ -114,10 +114,10 @@ fn services_sentence(sizes: &Sizes) -> Option<String> {
     let figures = |service: &ServiceSize| {
         let usage = &service.measured;
         let memory = format::size(usage.resident_bytes?);
-        Some(match service.cores.zip(service.replicas) {
+        Some(match service.cores.zip(service.replicas_text()) {
             Some((cores, replicas)) => {
                 format!(
-                    "{} ≈{} cores, ≈{replicas} × {memory}",
+                    "{} ≈{} cores, {replicas} × {memory}",
                     usage.name,
                     format::ratio(cores)
                 )

@@ -83,11 +83,7 @@ impl Sizes {
         ];
         if self.rate_per_s.is_some() {
             cells.push(service.cores.map(format::ratio).map(calculated));
-            cells.push(if service.has(Obstacle::excludes_replicas) {
-                Some("1".to_owned())
-            } else {
-                service.replicas.map(calculated)
-            });
+            cells.push(service.replicas_text());
         }
 
         let mut labels: Vec<&str> = service.obstacles.iter().map(Obstacle::label).collect();
@@ -169,6 +165,17 @@ impl Sizes {
             Section::with_paragraphs("What cannot be replicated", self.obstacles()),
             Section::with_paragraphs("How the size was found", self.method()),
         ]
+    }
+}
+
+impl ServiceSize {
+    /// Returns its number of replicas, which is calculated only if it can have several.
+    pub(crate) fn replicas_text(&self) -> Option<String> {
+        if self.has(Obstacle::excludes_replicas) {
+            Some("1".to_owned())
+        } else {
+            self.replicas.map(calculated)
+        }
     }
 }
 

@@ -136,3 +136,14 @@ fn share_of_a_cut_is_that_of_its_process() {
     assert_eq!(side.cpu_share_of(&[name("a"), name("b")]), Some(0.25));
     assert_eq!(side.cpu_share_of(&[name("c")]), None);
 }
+
+#[test]
+fn fixed_number_of_replicas_is_not_marked_as_calculated() {
+    let usage = ServiceUsage {
+        cpu_seconds_per_request: Some(0.001),
+        ..ServiceUsage::default()
+    };
+    let text = |obstacles| ServiceSize::new(usage.clone(), obstacles, Some(1_000.0)).replicas_text();
+    assert_eq!(text(&[Obstacle::Home]).as_deref(), Some("1"));
+    assert_eq!(text(&[]).as_deref(), Some("≈2"));
+}
