@@ -143,7 +143,8 @@ fn fixed_number_of_replicas_is_not_marked_as_calculated() {
         cpu_seconds_per_request: Some(0.001),
         ..ServiceUsage::default()
     };
-    let text = |obstacles| ServiceSize::new(usage.clone(), obstacles, Some(1_000.0)).replicas_text();
+    let text =
+        |obstacles: &[Obstacle]| ServiceSize::new(usage.clone(), obstacles, Some(1_000.0)).replicas_text();
     assert_eq!(text(&[Obstacle::Home]).as_deref(), Some("1"));
     assert_eq!(text(&[]).as_deref(), Some("≈2"));
 }
