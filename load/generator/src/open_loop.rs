@@ -136,7 +136,7 @@ pub struct OpenLoopOutcome<R> {
     pub period: Range<Instant>,
     /// Recorded part of the schedule, in seconds.
     pub seconds: f64,
-    /// Time from the end of the warm-up to the last response, in seconds.
+    /// Time in which the usage between `before` and `after` arose, in seconds.
     pub elapsed_seconds: f64,
     /// What was due in the recorded part of the schedule.
     pub due: Due,
@@ -267,7 +267,10 @@ fn spawn_thread(
     let progress = progress.clone();
     WorkerThread::spawn(index, move || async move {
         let sessions = plan.work.connect(user_numbers(&plan, lane, index).0, &stop).await;
-        let recorder = Recorder::new(plan.work.scenario.operations.len());
+        let mut recorder = Recorder::new(plan.work.scenario.operations.len());
+        recorder.reserve(plan.turns.as_deref());
+        progress.reserve();
+
         let start = start_line.wait().await;
         let window = start + plan.warmup..start + plan.warmup + plan.duration;
         let records = Records {
@@ -361,7 +364,7 @@ impl Sender {
             completed = self.send_all(sessions) => completed?,
             () = stop.stopped() => self.record_usage(),
         }
-        let recorder = self.records.recorder.lock().clone();
+        let recorder = std::mem::take(&mut *self.records.recorder.lock());
         Ok(recorder)
     }
 

@@ -92,6 +92,11 @@ struct Interval {
 }
 
 impl Window {
+    /// Gets its memory before the first request.
+    pub fn reserve(&self) {
+        self.0.lock().response.reserve();
+    }
+
     /// Adds one request.
     pub fn record(&self, sample: &Sample) {
         let mut interval = self.0.lock();

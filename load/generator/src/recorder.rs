@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use cleave_protocol::TraceId;
-use hdrhistogram::Histogram;
+use hdrhistogram::{Counter, Histogram};
 
 use crate::client::Failure;
 use crate::duration_sample::DurationSample;
@@ -25,28 +25,51 @@ const TRACE_IDS_MAX: usize = 20_000;
 /// Largest share of shed requests with which the times of the others are compared.
 pub const SHED_SHARE_MAX: f64 = 0.01;
 
+// A copy is one `memcpy`. Without optimization, a new histogram clears its 34,000 counters one by one.
+static EMPTY: LazyLock<Histogram<u64>> = LazyLock::new(|| {
+    Histogram::new_with_bounds(1, NANOS_MAX, DIGITS).expect("the bounds are constants that HDR accepts")
+});
+
 /// Returns an empty histogram of nanoseconds: 1 ns to 1 h, 3 significant digits, 270 KB.
 pub fn histogram() -> Histogram<u64> {
-    // A copy is one `memcpy`. Without optimization, a new histogram clears its 34,000 counters one by one.
-    static EMPTY: LazyLock<Histogram<u64>> = LazyLock::new(|| {
-        Histogram::new_with_bounds(1, NANOS_MAX, DIGITS).expect("the bounds are constants that HDR accepts")
-    });
     EMPTY.clone()
 }
 
-/// A [`histogram`] of times. All of them have the same bounds, so they can be merged.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Times(Histogram<u64>);
+/// Returns the upper end and the count of each bucket that has values, in their order.
+///
+/// It visits only the buckets between the extremes. The histogram's own methods visit up to all of them, which is most
+/// of the work for a block with few requests.
+pub fn recorded<C: Counter>(histogram: &Histogram<C>) -> impl Iterator<Item = (u64, u64)> {
+    let first = (!histogram.is_empty()).then(|| histogram.min());
+    let last = histogram.max();
+    let next = move |value: &u64| Some(histogram.next_non_equivalent(*value)).filter(|next| *next <= last);
+
+    std::iter::successors(first, next).filter_map(move |value| {
+        let count = histogram.count_at(value).as_u64();
+        (count > 0).then(|| (histogram.highest_equivalent(value), count))
+    })
+}
+
+/// A [`histogram`] of times. All of them have the same bounds, so they can be merged. It has no memory until it changes.
+#[derive(Debug, Clone, Default)]
+pub struct Times(Option<Histogram<u64>>);
 
 impl Times {
+    /// Gets its memory now, so that the first value delays no request.
+    pub fn reserve(&mut self) {
+        self.0.get_or_insert_with(histogram);
+    }
+
     pub fn merge(&mut self, other: &Self) {
-        self.0.add(&other.0).expect("all histograms have the same bounds");
+        for (ns, count) in recorded(&**other) {
+            self.saturating_record_n(ns, count);
+        }
     }
 }
 
-impl Default for Times {
-    fn default() -> Self {
-        Self(histogram())
+impl PartialEq for Times {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
     }
 }
 
@@ -54,13 +77,13 @@ impl Deref for Times {
     type Target = Histogram<u64>;
 
     fn deref(&self) -> &Self::Target {
-        &self.0
+        self.0.as_ref().unwrap_or(&*EMPTY)
     }
 }
 
 impl DerefMut for Times {
     fn deref_mut(&mut self) -> &mut Self::Target {
-        &mut self.0
+        self.0.get_or_insert_with(histogram)
     }
 }
 
@@ -240,6 +263,22 @@ impl Recorder {
         Self {
             operations: vec![OperationRecord::default(); operations],
             ..Self::default()
+        }
+    }
+
+    /// Gets the memory for a block that sends these operations, or all of them.
+    pub fn reserve(&mut self, sent: Option<&[usize]>) {
+        self.response.reserve();
+        self.service.reserve();
+        self.unloaded_service.reserve();
+        self.queue_delay.reserve();
+        self.schedule_error.reserve();
+
+        for (index, operation) in self.operations.iter_mut().enumerate() {
+            if sent.is_none_or(|sent| sent.contains(&index)) {
+                operation.response.reserve();
+                operation.duration.reserve();
+            }
         }
     }
 
@@ -474,6 +513,38 @@ mod tests {
         assert_eq!(left.response, all.response);
         assert_eq!(left.service, all.service);
         assert_eq!(left.queue_delay, all.queue_delay);
+    }
+
+    #[test]
+    fn operation_that_is_not_sent_has_no_memory() {
+        let mut block = Recorder::new(2);
+        block.reserve(Some(&[0]));
+        block.record_operation(&[sample(Instant::now(), 0, 1, Ok(()))]);
+        let mut total = Recorder::new(2);
+        total.merge(&block);
+
+        for recorder in [block, total] {
+            let has_memory = recorder
+                .operations
+                .iter()
+                .map(|record| record.duration.0.is_some());
+            assert_eq!(Vec::from_iter(has_memory), [true, false]);
+        }
+    }
+
+    #[test]
+    fn recorded_buckets_are_those_that_the_histogram_lists() {
+        let coarse = Histogram::new_with_bounds(1_000, NANOS_MAX, 2).unwrap();
+        for mut histogram in [histogram(), coarse] {
+            assert_eq!(recorded(&histogram).count(), 0);
+            for ns in [5_000_000, 5_000_001, 70_000, 2_047, 2_048, 3, 0, u64::MAX] {
+                histogram.saturating_record(ns);
+
+                let listed = histogram.iter_recorded();
+                let listed = listed.map(|bucket| (bucket.value_iterated_to(), bucket.count_at_value()));
+                assert_eq!(Vec::from_iter(recorded(&histogram)), Vec::from_iter(listed));
+            }
+        }
     }
 
     #[test]

@@ -19,21 +19,20 @@ pub struct Timeline {
     pub slices: Vec<Slice>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Slice {
     pub requests: u64,
     pub errors: u64,
-    pub response: Histogram<u32>,
+    /// `None` until a latency counts. Most slices of a short block have none.
+    pub response: Option<Histogram<u32>>,
 }
 
 impl Slice {
-    fn new() -> Self {
-        Self {
-            requests: 0,
-            errors: 0,
-            response: Histogram::new_with_bounds(NANOS.start, NANOS.end, 2)
-                .expect("the bounds are constants that HDR accepts"),
-        }
+    fn response_mut(&mut self) -> &mut Histogram<u32> {
+        self.response.get_or_insert_with(|| {
+            Histogram::new_with_bounds(NANOS.start, NANOS.end, 2)
+                .expect("the bounds are constants that HDR accepts")
+        })
     }
 }
 
@@ -57,7 +56,7 @@ impl Timeline {
         slice.requests += 1;
         slice.errors += u64::from(is_error);
         if let Some(ns) = response_ns {
-            slice.response.saturating_record(ns);
+            slice.response_mut().saturating_record(ns);
         }
     }
 
@@ -67,15 +66,17 @@ impl Timeline {
             let mine = self.slice_mut(index);
             mine.requests += theirs.requests;
             mine.errors += theirs.errors;
-            mine.response
-                .add(&theirs.response)
-                .expect("all slices have the same bounds");
+            if let Some(response) = &theirs.response {
+                mine.response_mut()
+                    .add(response)
+                    .expect("all slices have the same bounds");
+            }
         }
     }
 
     fn slice_mut(&mut self, index: usize) -> &mut Slice {
         if self.slices.len() <= index {
-            self.slices.resize_with(index + 1, Slice::new);
+            self.slices.resize_with(index + 1, Slice::default);
         }
         &mut self.slices[index]
     }

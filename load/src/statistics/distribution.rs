@@ -1,18 +1,19 @@
 //! `Distribution`: the response times of a block, and quantiles over several blocks. Pure.
 
+use cleave_load_generator::recorder::recorded;
 use hdrhistogram::{Counter, Histogram};
 
 /// Response times of one block: each value in ns with the number of values up to it, sorted. Smaller than the histogram.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Distribution(Vec<(u64, u64)>);
 
 impl Distribution {
     /// Copies the values that occur in a histogram.
     pub fn new<C: Counter>(histogram: &Histogram<C>) -> Self {
         let mut count = 0;
-        let values = histogram.iter_recorded().map(|value| {
-            count += value.count_at_value().as_u64();
-            (value.value_iterated_to(), count)
+        let values = recorded(histogram).map(|(ns, own)| {
+            count += own;
+            (ns, count)
         });
         Self(values.collect())
     }

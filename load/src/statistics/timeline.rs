@@ -30,7 +30,7 @@ impl BlockTimeline {
         let totals = |slice: &Slice| SliceTotals {
             requests: slice.requests,
             errors: slice.errors,
-            latencies: Distribution::new(&slice.response),
+            latencies: slice.response.as_ref().map(Distribution::new).unwrap_or_default(),
         };
         Self {
             slice_seconds: timeline.slice.as_secs_f64(),

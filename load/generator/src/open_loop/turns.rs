@@ -162,12 +162,15 @@ async fn send(
 
     // Merging needs CPU time, so it waits until no side is measured any more.
     let ended = workers.join_all().await;
-    let mut recorders = vec![Recorder::new(plans[0].work.scenario.operations.len()); sides];
+    let mut recorders: Vec<Option<Recorder>> = vec![None; sides];
     for worker in ended {
         let (side, recorder) = worker?;
-        recorders[side].merge_thread(&recorder);
+        match &mut recorders[side] {
+            Some(first) => first.merge_thread(&recorder),
+            empty => *empty = Some(recorder),
+        }
     }
-    Ok((start, recorders))
+    Ok((start, recorders.into_iter().flatten().collect()))
 }
 
 #[cfg(test)]
