@@ -3,6 +3,8 @@
 //! Nothing is measured meanwhile, so it reads as little as it can: all sides at once, and without their memory. The reading
 //! after a round is also the one before the next. So the work that follows the last response of a round counts too.
 
+use std::time::{Duration, Instant};
+
 use cleave_load_generator::journal::Attempt;
 use cleave_load_generator::meter::Meter;
 use cleave_load_generator::open_loop::{OpenLoopPlan, turns};
@@ -18,7 +20,11 @@ pub(super) async fn take_turns(
     meter: &mut RoundMeter<impl Meter<Reading = ServerStats>>,
     driver: &Driver<'_>,
 ) -> anyhow::Result<Vec<(Outcome, Vec<Attempt>)>> {
-    let outcomes = turns::run(plans, meter, driver.stop, driver.sink).await?;
+    let mut outcomes = turns::run(plans, meter, driver.stop, driver.sink).await?;
+    // The readings also span the work before and after the turns, which is much of a short round.
+    for outcome in &mut outcomes {
+        outcome.elapsed_seconds = meter.interval.as_secs_f64();
+    }
 
     let attempts = plans.iter().flat_map(|plan| &plan.journal).map(|journal| {
         let mut attempts = Vec::new();
@@ -33,6 +39,9 @@ pub(super) struct RoundMeter<M: Meter> {
     sides: Vec<M>,
     /// The readings after the last round.
     last: Option<Vec<M::Reading>>,
+    /// End of the last reading, and the time since the end of the one before it.
+    read_at: Instant,
+    interval: Duration,
 }
 
 impl<M: Meter> RoundMeter<M> {
@@ -40,11 +49,17 @@ impl<M: Meter> RoundMeter<M> {
         Self {
             sides: sides.into_iter().collect(),
             last: None,
+            read_at: Instant::now(),
+            interval: Duration::ZERO,
         }
     }
 
     async fn read_sides(&mut self) -> Vec<M::Reading> {
-        join_all(self.sides.iter_mut().map(Meter::read)).await
+        let readings = join_all(self.sides.iter_mut().map(Meter::read)).await;
+
+        let before = std::mem::replace(&mut self.read_at, Instant::now());
+        self.interval = self.read_at - before;
+        readings
     }
 }
 
@@ -91,5 +106,16 @@ mod tests {
             assert_eq!(meter.read().await, [round, round + 10]);
             assert_eq!(meter.read_at_end().await, [round + 1, round + 11]);
         }
+    }
+
+    #[tokio::test]
+    async fn interval_begins_at_the_last_reading_and_not_with_the_round() {
+        let mut meter = RoundMeter::new([Counter(0)]);
+        meter.read_at_end().await;
+        let last = meter.read_at;
+
+        meter.read().await;
+        meter.read_at_end().await;
+        assert_eq!(meter.interval, meter.read_at - last);
     }
 }

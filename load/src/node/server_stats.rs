@@ -42,6 +42,10 @@ pub struct ServerStats {
     /// Number of instances that calls had to wait for, and the median time to create one, in µs, of the slowest
     /// handler.
     pub cold_starts: Option<(u64, u64)>,
+    /// Number of calls of each handler of a side.
+    pub calls: BTreeMap<HandlerName, u64>,
+    /// True if a side had not yet processed all of its messages.
+    pub has_messages: bool,
     /// CPU time of the load generator.
     pub generator_cpu_seconds: Option<f64>,
     /// CPU time of the load generator's machine.
@@ -96,6 +100,16 @@ impl From<&Node> for ReportedUsage {
 pub struct StatsReader {
     api: Option<Api>,
     home: Option<u32>,
+    skips_machine: bool,
+}
+
+/// What the API has answered.
+#[derive(Default)]
+struct Figures {
+    handlers: Option<Vec<HandlerStats>>,
+    nodes: Option<Vec<Node>>,
+    calls: BTreeMap<HandlerName, u64>,
+    has_messages: bool,
 }
 
 impl StatsReader {
@@ -103,8 +117,15 @@ impl StatsReader {
     pub fn new(api: Api) -> Self {
         Self {
             api: Some(api),
-            home: None,
+            ..Self::default()
         }
+    }
+
+    /// Leaves out the CPU time of the whole machine, which is the same for all sides and needs a list of all processes.
+    #[must_use]
+    pub fn without_machine(mut self) -> Self {
+        self.skips_machine = true;
+        self
     }
 
     /// Creates a reader for a target that is not Cleave. It reads only the load generator.
@@ -128,23 +149,42 @@ impl StatsReader {
     }
 
     /// Returns the statistics of the handlers and the nodes, as far as the API answers.
-    async fn fetch(&self, freshness: Freshness) -> (Option<Vec<HandlerStats>>, Option<Vec<Node>>) {
-        let Some(api) = &self.api else { return (None, None) };
+    async fn fetch(&self, freshness: Freshness) -> Figures {
+        let Some(api) = &self.api else {
+            return Figures::default();
+        };
         match api.side_figures(freshness).await {
-            Ok(Some(side)) => (Some(side.handlers.into_values().collect()), Some(side.nodes)),
+            Ok(Some(side)) => Figures {
+                calls: side
+                    .handlers
+                    .iter()
+                    .map(|(name, stats)| (name.clone(), stats.calls))
+                    .collect(),
+                has_messages: side.backlog.messages > 0,
+                handlers: Some(side.handlers.into_values().collect()),
+                nodes: Some(side.nodes),
+            },
             Ok(None) => {
                 let handlers = api.handlers().await.ok();
-                let stats = handlers.map(|all| all.iter().map(|handler| handler.stats).collect());
-                // The nodes come last, so that all CPU times are of the same moment.
-                (stats, api.nodes().await.ok())
+                Figures {
+                    handlers: handlers.map(|all| all.iter().map(|handler| handler.stats).collect()),
+                    // The nodes come last, so that all CPU times are of the same moment.
+                    nodes: api.nodes().await.ok(),
+                    ..Figures::default()
+                }
             }
-            Err(_) => (None, None),
+            Err(_) => Figures::default(),
         }
     }
 
     async fn read_usage(&mut self, freshness: Freshness) -> ServerStats {
         let generator_cpu_seconds = cleave_os::process_cpu_seconds(std::process::id());
-        let (handlers, nodes) = self.fetch(freshness).await;
+        let Figures {
+            handlers,
+            nodes,
+            calls,
+            has_messages,
+        } = self.fetch(freshness).await;
         let is_local = self.api.as_ref().is_some_and(|api| !api.is_remote());
         let is_of_side = self.api.as_ref().is_some_and(|api| api.side_name().is_some());
         let home = nodes
@@ -158,7 +198,9 @@ impl StatsReader {
             self.home = Some(home.pid);
         }
         ServerStats {
-            cpu_seconds: home.and_then(application_cpu_seconds),
+            cpu_seconds: home
+                .filter(|_| !self.skips_machine)
+                .and_then(application_cpu_seconds),
             api_cpu_seconds: home.and_then(|home| home.api_cpu_seconds),
             is_of_side,
             reported_nodes: nodes.as_deref().map(|nodes| reported_nodes(nodes, is_of_side)),
@@ -166,6 +208,8 @@ impl StatsReader {
             memory: None,
             bytes: nodes.as_deref().map(bytes),
             cold_starts: handlers.as_deref().map(cold_starts),
+            calls,
+            has_messages,
             generator_cpu_seconds,
             machine: cleave_os::system().machine_time(),
             traffic: None,

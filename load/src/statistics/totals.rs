@@ -30,7 +30,7 @@ pub struct PlacementTotals {
     pub capacity: Option<Capacity>,
     /// Recorded seconds.
     pub seconds: f64,
-    /// Seconds until the last response of each block. CPU time is measured over this time.
+    /// Seconds between the readings of each block. CPU time is measured over this time.
     pub elapsed_seconds: f64,
     /// What was due in the recorded time.
     pub due: Due,

@@ -205,10 +205,13 @@ impl Run<'_> {
 
     /// Returns the results of a side, with the CPU times of the scenario's mix.
     fn result(&self, side: usize) -> PlacementResult {
-        let mut result = PlacementResult::new(&self.rounds.totals[side], &self.operations);
+        let totals = &self.rounds.totals[side];
+        let mut result = PlacementResult::new(totals, &self.operations);
         // Each part has another operation, so their sequence says nothing about time.
         result.timeline.clear();
         result.blocks.clear();
+        // The sides take turns, so each has only the cores of its own processes.
+        result.cores.server = totals.cores(totals.cpu_seconds);
 
         let cpu_time = self.rounds.samples[side].cpu_time(&self.mix);
         result.cpu_seconds_per_request = cpu_time.map(|time| time.all_ns / 1e9);

@@ -18,7 +18,6 @@ use crate::experiments::driver::Driver;
 use crate::experiments::round_meter::{RoundMeter, take_turns};
 use crate::experiments::trial::Trial;
 use crate::experiments::warm_up;
-use crate::node::api::Api;
 use crate::node::lease::Lease;
 use crate::node::server_stats::{ServerStats, StatsReader};
 use crate::node::sides::Sides;
@@ -47,15 +46,29 @@ pub(super) struct Rounds<'r> {
 }
 
 /// Reads a side when it has processed its messages, so that their CPU time counts for the operation that sent them.
-struct SettledReader(Api);
+struct SettledReader(StatsReader);
+
+impl SettledReader {
+    /// Only the reader of the monolith reads the machine.
+    fn new(sides: &Sides<'_>, side: usize) -> Self {
+        let reader = StatsReader::new(sides.api(side));
+        Self(if side == 0 { reader } else { reader.without_machine() })
+    }
+}
 
 impl Meter for SettledReader {
     type Reading = ServerStats;
 
     async fn read(&mut self) -> ServerStats {
+        // A turn has time for its messages, so one request to the API is usually enough.
+        let reading = self.0.read().await;
+        let Some(api) = self.0.api().filter(|_| reading.has_messages) else {
+            return reading;
+        };
+
         // If the API does not answer, the reading has no CPU time.
-        let _ = self.0.wait_for_messages(MESSAGES_MAX).await;
-        StatsReader::new(self.0.clone()).read().await
+        let _ = api.wait_for_messages(MESSAGES_MAX).await;
+        self.0.read().await
     }
 
     async fn read_at_end(&mut self) -> ServerStats {
@@ -77,7 +90,7 @@ impl<'r> Rounds<'r> {
             lease,
             sides,
             drivers: indexes.clone().map(|side| driver.of_side(sides, side)).collect(),
-            meter: RoundMeter::new(indexes.map(|side| SettledReader(sides.api(side)))),
+            meter: RoundMeter::new(indexes.map(|side| SettledReader::new(sides, side))),
             work: work.to_vec(),
             times: vec![Duration::ZERO; work.len()],
             samples: vec![Samples::default(); names.len()],
@@ -119,7 +132,6 @@ impl<'r> Rounds<'r> {
         let mut parts = Vec::new();
         for operation in 0..self.times.len() {
             let plans = self.plans(&self.drivers, &format!("round {}", round + 1), operation, part);
-            let began = Instant::now();
             let sides = take_turns(&plans, &mut self.meter, &self.drivers[0]).await?;
             if self.lease.stop.is_stopped() {
                 return Ok(false);
@@ -127,7 +139,8 @@ impl<'r> Rounds<'r> {
 
             let means = sides.iter().filter_map(|(_, attempts)| mean_time(attempts));
             self.times[operation] = means.max().unwrap_or(self.times[operation]);
-            parts.push((sides, began.elapsed()));
+            let time = Duration::from_secs_f64(sides[0].0.elapsed_seconds);
+            parts.push((sides, time));
         }
 
         let shortest = parts.iter().map(|(_, time)| *time).min();
