@@ -278,7 +278,10 @@ impl Report {
         };
         let options = [
             ("more --users", self.generator.ran_out_of_users),
-            ("a lower --rate", is_too_fast && self.knee.is_none()),
+            (
+                "a lower --rate",
+                is_too_fast && self.knee.is_none() && self.ranking.is_none(),
+            ),
             (
                 "a longer --duration",
                 !has_failed

@@ -19,6 +19,8 @@ pub(crate) const ERRORS_MAX: f64 = 0.01;
 const COLD_STARTS_MAX: f64 = 0.01;
 /// Most changes of the node that a warning names.
 const CHANGES_MAX: usize = 5;
+/// Most sides that a warning names if it holds for all.
+const NAMED_SIDES_MAX: usize = 3;
 
 impl Report {
     /// Returns the warnings about the load that the report describes in detail.
@@ -62,16 +64,16 @@ impl Report {
             );
             warn(Kind::GeneratorLimited, true, text);
         }
-        for placement in &self.placements {
-            // A load peak and a closed loop are meant to overload the target.
-            let is_meant = self.peak.is_some() || self.scale.is_some();
-            let lacks_users = self.generator.limited && self.generator.ran_out_of_users;
-            if let Some(text) = overload(self, placement).filter(|_| !is_meant && !lacks_users) {
+        // A load peak and a closed loop are meant to overload the target.
+        let is_meant = self.peak.is_some() || self.scale.is_some();
+        let lacks_users = self.generator.limited && self.generator.ran_out_of_users;
+        if !is_meant && !lacks_users {
+            for text in [overload(self), saturation(self)].into_iter().flatten() {
                 warn(Kind::Overloaded, needs_headroom, text);
             }
-            if let Some(text) = errors(placement) {
-                warn(Kind::Errors, needs_headroom, text);
-            }
+        }
+        if let Some(text) = errors_of_sides(&self.placements) {
+            warn(Kind::Errors, needs_headroom, text);
         }
         // No warm-up avoids the cold starts of such a module, and each side pays for them.
         let are_avoidable = !self.used_modules().any(|module| module.instance_per_call);
@@ -188,21 +190,46 @@ fn other_traffic(placements: &[PlacementResult]) -> Option<String> {
         })
 }
 
-fn overload(report: &Report, placement: &PlacementResult) -> Option<String> {
-    let saturated = || {
-        cores::is_saturated(report, placement.cores)
-            .then(|| "the server and the load generator left hardly a CPU core free".to_owned())
-    };
-    let reason = placement.overload_note(&report.generator).or_else(saturated)?;
+/// Names the sides for which a warning holds.
+fn names(sides: &[&PlacementResult], all: usize) -> String {
+    if sides.len() == all && all > NAMED_SIDES_MAX {
+        return format!("all {all} sides");
+    }
+    format::list(&Vec::from_iter(sides.iter().map(|side| &side.name)))
+}
+
+/// Names the sides that did not keep up, with the figures of the worst.
+fn overload(report: &Report) -> Option<String> {
+    let sides = Vec::from_iter(report.placements.iter().filter(|side| side.overloaded));
+    let worst = sides
+        .iter()
+        .min_by(|a, b| a.answered_per_s.total_cmp(&b.answered_per_s))?;
+
+    let qualifier = if sides.len() > 1 { "as few as " } else { "" };
+    let reason = format!("{qualifier}{}", worst.overload_note(&report.generator)?);
+    Some(too_much_load(report, &sides, &reason))
+}
+
+/// Names the sides that kept up, but had hardly a free core.
+fn saturation(report: &Report) -> Option<String> {
+    let is_saturated = |side: &&PlacementResult| !side.overloaded && cores::is_saturated(report, side.cores);
+    let sides = Vec::from_iter(report.placements.iter().filter(is_saturated));
+
+    let reason = "the server and the load generator left hardly a CPU core free";
+    (!sides.is_empty()).then(|| too_much_load(report, &sides, reason))
+}
+
+fn too_much_load(report: &Report, sides: &[&PlacementResult], reason: &str) -> String {
+    let names = names(sides, report.placements.len());
     let users = report
         .generator
         .ran_out_of_users
         .then_some(report.generator.users)
         .map_or_else(String::new, |users| format!(", and all {users} users were busy"));
-    Some(format!(
-        "In {}, {reason}{users}. Use a lower rate.",
-        placement.name
-    ))
+
+    // A ranking chooses its own pace.
+    let remedy = if report.ranking.is_some() { "" } else { " Use a lower rate." };
+    format!("In {names}, {reason}{users}.{remedy}")
 }
 
 /// Names the placements in which more than a few calls waited for a new instance.
@@ -225,28 +252,42 @@ fn cold_starts(placements: &[PlacementResult]) -> Option<String> {
 
 /// Describes the failed requests of a placement, if there are more than a few.
 pub(crate) fn errors(placement: &PlacementResult) -> Option<String> {
-    let share = placement.errors as f64 / placement.requests.max(1) as f64;
-    (share > ERRORS_MAX).then(|| {
-        let name = &placement.name;
-        let percent = format::percent(share);
-        let is_always =
-            |failure: Failure| placement.errors_by_kind.get(failure.kind()) == Some(&placement.requests);
-        let remedy = if is_always(Failure::Connect) {
-            " Check that the target runs, and its port."
-        } else if is_always(Failure::Broken) {
-            " No response was complete HTTP; a port with TLS needs `https://`."
-        } else {
-            ""
-        };
-        let traces = placement
-            .error_traces_text()
-            .map(|text| format!(" {text}"))
-            .unwrap_or_default();
+    errors_of_sides(std::slice::from_ref(placement))
+}
+
+/// Names the sides on which more than a few requests failed, with the failures of the worst.
+fn errors_of_sides(placements: &[PlacementResult]) -> Option<String> {
+    let share = |side: &PlacementResult| side.errors as f64 / side.requests.max(1) as f64;
+    let sides = Vec::from_iter(placements.iter().filter(|side| share(side) > ERRORS_MAX));
+    let worst = *sides.iter().max_by(|a, b| share(a).total_cmp(&share(b)))?;
+
+    let percent = format::percent(share(worst));
+    let kinds = worst.errors_text();
+    let finding = if sides.len() == 1 {
+        format!("{percent} of the requests failed: {kinds}")
+    } else {
         format!(
-            "In {name}, {percent} of the requests failed: {}.{remedy}{traces}",
-            placement.errors_text()
+            "up to {percent} of the requests failed: {kinds} in {}",
+            worst.name
         )
-    })
+    };
+
+    let is_always = |failure: Failure| worst.errors_by_kind.get(failure.kind()) == Some(&worst.requests);
+    let remedy = if is_always(Failure::Connect) {
+        " Check that the target runs, and its port."
+    } else if is_always(Failure::Broken) {
+        " No response was complete HTTP; a port with TLS needs `https://`."
+    } else {
+        ""
+    };
+    let traces = worst
+        .error_traces_text()
+        .map(|text| format!(" {text}"))
+        .unwrap_or_default();
+    Some(format!(
+        "In {}, {finding}.{remedy}{traces}",
+        names(&sides, placements.len())
+    ))
 }
 
 #[cfg(test)]

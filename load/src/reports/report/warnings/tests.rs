@@ -111,3 +111,38 @@ fn stored_intervals_and_verdicts_are_read_unchanged() {
     let read = Report::from_json(report.to_json().as_bytes()).unwrap();
     assert_eq!(read.comparisons, report.comparisons);
 }
+
+#[test]
+fn warning_about_several_sides_is_one_sentence() {
+    let mut report = comparison();
+    for (side, (answered_per_s, errors)) in report.placements.iter_mut().zip([(80.0, 500), (60.0, 100)]) {
+        (side.overloaded, side.offered_per_s, side.answered_per_s) = (true, 100.0, answered_per_s);
+        (side.requests, side.errors) = (1_000, errors);
+        side.error_traces.clear();
+    }
+
+    let kinds = report.placements[0].errors_text();
+    assert_eq!(
+        texts(&report.warnings()),
+        [
+            "In together and apart, as few as 60 of 100 offered requests/s got a response: the target is overloaded. \
+             Use a lower rate."
+                .to_owned(),
+            format!("In together and apart, up to 50.0 % of the requests failed: {kinds} in together."),
+        ]
+    );
+}
+
+#[test]
+fn ranking_has_no_rate_to_lower() {
+    let mut report = comparison();
+    report.placements[1].cores.server = Some(1.6);
+    report.ranking = Some(Box::default());
+    assert!(!report.to_document().to_screen().contains("--rate"));
+
+    report.placements = vec![report.placements[1].clone(); 9];
+    assert_eq!(
+        texts(&report.warnings()),
+        ["In all 9 sides, the server and the load generator left hardly a CPU core free."]
+    );
+}
