@@ -8,7 +8,7 @@ mod tests;
 
 use cleave_common::statistics::Difference;
 use cleave_protocol::HandlerName;
-use cleave_report::format::{capitalized, duration_f64, list, noun, plural, whole_percent};
+use cleave_report::format::{capitalized, duration_f64, list, noun, whole_percent};
 use serde::{Deserialize, Serialize};
 
 use self::gain::{NoGain, SHARE_MIN, Shares};
@@ -36,8 +36,6 @@ pub struct Evidence {
     pub surviving_share: Option<f64>,
     /// Tables that handlers on both sides use.
     pub shared_tables: Vec<String>,
-    /// Number of transactions in which both sides write.
-    pub shared_transactions: u64,
     /// What forbids the cut, each as a clause: `12 % of the requests fail with it`.
     pub obstacles: Vec<String>,
 }
@@ -295,7 +293,7 @@ impl Evidence {
     }
 
     fn shared_data(&self) -> Option<String> {
-        let tables = match &self.shared_tables[..] {
+        match &self.shared_tables[..] {
             [] => None,
             few @ ([_] | [_, _]) => Some(format!(
                 "the {} {}",
@@ -303,12 +301,7 @@ impl Evidence {
                 list(few)
             )),
             many => Some(format!("{} tables", many.len())),
-        };
-        let transactions = (self.shared_transactions > 0)
-            .then(|| plural(self.shared_transactions, "transaction", "transactions"));
-
-        let data: Vec<String> = tables.into_iter().chain(transactions).collect();
-        (!data.is_empty()).then(|| list(&data))
+        }
     }
 
     fn why_undecided(&self, shares: Shares) -> Option<String> {

@@ -110,7 +110,6 @@ fn nothing_is_worth_it_if_calls_cost_more_than_the_work() {
 fn lighter_module_with_its_own_data_beats_a_heavy_one_that_shares_it() {
     let heavy = Evidence {
         shared_tables: vec!["orders".to_owned()],
-        shared_transactions: 2,
         ..cut("reports", 0.55, 0.1, 0.01)
     };
 
@@ -118,7 +117,7 @@ fn lighter_module_with_its_own_data_beats_a_heavy_one_that_shares_it() {
     assert_eq!(order(&verdict), [(1, "worth it"), (0, "shares data")]);
     assert_eq!(
         judge(&[cut("tax", 0.02, 0.2, 0.02), heavy]).sentence(),
-        "Split nothing. The closest cut is reports, but it must stop sharing the table orders and 2 transactions \
+        "Split nothing. The closest cut is reports, but it must stop sharing the table orders \
          before its 55 % of the CPU time can move."
     );
 }
