@@ -19,6 +19,9 @@ const ADDED_TIME_UNNOTICED_NS: f64 = 10e6;
 /// Gain that each further handler of a cut must bring, so that noise does not choose between a cut and a part of it.
 pub const GAIN_PER_HANDLER: f64 = 0.02;
 
+/// Up to this share of the CPU time, a larger one gains more. So a bound of the share is also one of the gain.
+const RISING_GAIN_MAX: f64 = 0.5;
+
 /// What is known about one cut.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Evidence {
@@ -30,6 +33,8 @@ pub struct Evidence {
     pub cpu_time: Option<Change>,
     /// The share of these handlers in the CPU time of the application.
     pub cpu_share: Option<f64>,
+    /// The most that this share can be, if it cannot be told from nothing.
+    pub cpu_share_max: Option<f64>,
     /// Share of the requests that call one of these handlers.
     pub request_share: f64,
     /// Share of the requests that succeed while its process is down. Without it, those that do not call it count.
@@ -215,11 +220,21 @@ impl Change {
 }
 
 impl Evidence {
+    /// A share that has only a bound counts with that, so the objections to it hold for any smaller one.
     fn shares(&self) -> Option<Shares> {
+        let bound = self.cpu_share_max.filter(|bound| *bound <= RISING_GAIN_MAX);
         Some(Shares {
-            time: self.cpu_share?,
+            time: self.cpu_share.or(bound)?,
             spared: self.surviving_share.unwrap_or(1.0 - self.request_share),
         })
+    }
+
+    /// Returns the share of the CPU time in words.
+    fn moved(&self, shares: Shares) -> String {
+        match self.cpu_share {
+            Some(share) => whole_percent(share),
+            None => format!("less than {}", percent_bound(shares.time)),
+        }
     }
 
     fn measured_cpu_time(&self) -> Option<Change> {
@@ -243,13 +258,13 @@ impl Evidence {
                 Some(data) => (Standing::SharesData, format!("it shares {data}")),
                 None => (
                     Standing::NotKnown,
-                    "its share of the CPU time was not measured".to_owned(),
+                    "the run does not decide how much CPU time it moves".to_owned(),
                 ),
             };
         };
 
         let objections = [
-            (Standing::NoGain, why_no_gain(shares)),
+            (Standing::NoGain, self.why_no_gain(shares)),
             (Standing::TooCostly, self.why_too_much_cpu_time(shares)),
             (Standing::TooCostly, self.why_too_slow()),
             (Standing::SharesData, self.why_entangled(shares)),
@@ -269,7 +284,7 @@ impl Evidence {
 
     fn why_too_much_cpu_time(&self, shares: Shares) -> Option<String> {
         let added = whole_percent(self.measured_cpu_time()?.added_share());
-        let moved = whole_percent(shares.time);
+        let moved = self.moved(shares);
         self.uses_up_gain(shares)?
             .then(|| format!("it adds {added} to the CPU time to move {moved} of it"))
     }
@@ -286,9 +301,10 @@ impl Evidence {
 
     fn why_entangled(&self, shares: Shares) -> Option<String> {
         let data = self.shared_data()?;
-        let moved = whole_percent(shares.time);
+        let moved = self.moved(shares);
+        let article = if self.cpu_share.is_some() { "its " } else { "" };
         Some(format!(
-            "it must stop sharing {data} before its {moved} of the CPU time can move"
+            "it must stop sharing {data} before {article}{moved} of the CPU time can move"
         ))
     }
 
@@ -305,6 +321,12 @@ impl Evidence {
     }
 
     fn why_undecided(&self, shares: Shares) -> Option<String> {
+        if self.cpu_share.is_none() {
+            return Some(format!(
+                "the run shows only that it moves {} of the CPU time",
+                self.moved(shares)
+            ));
+        }
         if self.uses_up_gain(shares).is_none() {
             return Some(
                 "the run does not decide whether the CPU time that it adds uses up its gain".to_owned(),
@@ -332,18 +354,24 @@ impl Evidence {
         };
         format!("it moves {moved} of the CPU time, {benefit}")
     }
+
+    fn why_no_gain(&self, shares: Shares) -> Option<String> {
+        let moved = self.moved(shares);
+        let only = if self.cpu_share.is_some() { "only " } else { "" };
+        Some(match shares.why_no_gain()? {
+            NoGain::MovesLittle => format!("it moves {only}{moved} of the CPU time"),
+            NoGain::MovesNearlyEverything => format!(
+                "it is nearly the whole application, with {moved} of the CPU time and {} of the requests",
+                whole_percent(1.0 - shares.spared)
+            ),
+            NoGain::ProtectsNothing => {
+                format!("nearly every request needs it, and it moves {only}{moved} of the CPU time")
+            }
+        })
+    }
 }
 
-fn why_no_gain(shares: Shares) -> Option<String> {
-    let moved = whole_percent(shares.time);
-    Some(match shares.why_no_gain()? {
-        NoGain::MovesLittle => format!("it moves only {moved} of the CPU time"),
-        NoGain::MovesNearlyEverything => format!(
-            "it is nearly the whole application, with {moved} of the CPU time and {} of the requests",
-            whole_percent(1.0 - shares.spared)
-        ),
-        NoGain::ProtectsNothing => {
-            format!("nearly every request needs it, and it moves only {moved} of the CPU time")
-        }
-    })
+/// Formats an upper bound of a share. Rounded down, it would be none.
+pub fn percent_bound(share: f64) -> String {
+    format!("{:.0} %", (share * 100.0).floor() + 1.0)
 }

@@ -46,6 +46,8 @@ pub struct RankedCut {
     pub cpu_time: Option<Change>,
     /// Share of its handlers in the CPU time of the monolith, from 0 to 1.
     pub cpu_share: Option<f64>,
+    /// The most that this share can be. It takes the place of one that cannot be told from nothing.
+    pub cpu_share_max: Option<f64>,
     /// Requests whose traces have one of its handlers, as a share of all, from 0 to 1.
     pub request_share: f64,
     /// Requests that succeeded while its process was killed, as a share of those that succeed otherwise, from 0 to 1.
@@ -147,6 +149,7 @@ impl RankedCut {
             operations: Vec::new(),
             cpu_time: None,
             cpu_share: None,
+            cpu_share_max: None,
             request_share: 0.0,
             surviving_share: None,
             crossing_calls: 0.0,
@@ -170,11 +173,11 @@ impl RankedCut {
             times: times.map(|change| (change.name.clone(), change.time)).collect(),
             cpu_time: self.cpu_time,
             cpu_share: self.cpu_share,
+            cpu_share_max: self.cpu_share_max,
             request_share: self.request_share,
             surviving_share: self.surviving_share,
             shared_tables: tables.map(|table| table.name.clone()).collect(),
             obstacles: forbidding.map(|obstacle| obstacle.text.clone()).collect(),
-            ..Evidence::default()
         }
     }
 

@@ -216,3 +216,29 @@ fn obstacle_forbids_the_best_cut() {
     assert_eq!(order(&verdict), [(1, "no gain"), (0, "blocked")]);
     assert_eq!(verdict.cuts[1].reason, "12 % of the requests fail with it");
 }
+
+#[test]
+fn bound_of_a_share_can_reject_a_cut_but_never_choose_it() {
+    let bounded = |bound, added_share| Evidence {
+        cpu_share: None,
+        cpu_share_max: Some(bound),
+        ..cut("checkout", 0.0, 0.05, added_share)
+    };
+
+    assert_eq!(
+        judge(&[bounded(0.032, 0.0)]).sentence(),
+        "Split nothing. The closest cut is checkout, but it moves less than 4 % of the CPU time."
+    );
+    assert_eq!(
+        judge(&[bounded(0.195, 0.0)]).reason,
+        "It may be checkout, but the run shows only that it moves less than 20 % of the CPU time."
+    );
+    assert_eq!(standing(bounded(0.195, 0.3)), Standing::TooCostly);
+
+    // Nearly everything would be no gain, but half of it would.
+    let needed_by_all = Evidence {
+        request_share: 1.0,
+        ..bounded(0.99, 0.0)
+    };
+    assert_eq!(standing(needed_by_all), Standing::NotKnown);
+}

@@ -1,7 +1,7 @@
 //! Chooses the cuts that a ranking measures. Pure.
 //!
 //! Traces only select. They overrate a handler that waits, and do not know what a remote call costs, so the verdict uses
-//! none of their times.
+//! their times only as an upper bound.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use cleave_protocol::NodeName;
+use cleave_protocol::{HandlerName, NodeName};
 
 use crate::node::server_stats::ServerStats;
 
@@ -27,6 +27,18 @@ pub(super) struct Idle {
     pub(super) pause: Duration,
     /// Time that a reading takes.
     pub(super) reading: Duration,
+}
+
+/// Returns true if the counters of a side show that no handler of its cut was called between two readings.
+pub(super) fn skips_cut(before: &ServerStats, after: &ServerStats) -> bool {
+    let of_cut = after
+        .nodes_of_side()
+        .filter(|((name, _), _)| name.without_side() != NodeName::home());
+    let is_unchanged = |handler: &HandlerName| {
+        let calls = after.calls.get(handler);
+        calls.is_some() && calls == before.calls.get(handler)
+    };
+    after.reported_nodes.is_some() && of_cut.flat_map(|(_, usage)| &usage.handlers).all(is_unchanged)
 }
 
 impl CpuTime {
@@ -57,6 +69,7 @@ impl CpuTime {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::server_stats::ReportedUsage;
 
     #[test]
     fn cut_that_no_request_has_used_has_no_cpu_time() {
@@ -78,5 +91,26 @@ mod tests {
 
         let CpuTime { all_ns, cut_ns } = used.without(idle, Duration::from_secs(3));
         assert_eq!((all_ns, cut_ns), (500.0, 0.0));
+    }
+
+    #[test]
+    fn only_calls_of_its_own_handlers_reach_a_cut() {
+        let node = |name: &str, handler: &str| {
+            let usage = ReportedUsage {
+                handlers: vec![handler.parse().unwrap()],
+                ..ReportedUsage::default()
+            };
+            ((NodeName::parse(name).unwrap(), 1), usage)
+        };
+        let reading = |web: u64, cart: u64| ServerStats {
+            is_of_side: true,
+            reported_nodes: Some([node("side-1.home", "web"), node("side-1.cart", "cart")].into()),
+            calls: [("web".parse().unwrap(), web), ("cart".parse().unwrap(), cart)].into(),
+            ..ServerStats::default()
+        };
+
+        assert!(skips_cut(&reading(1, 1), &reading(5, 1)));
+        assert!(!skips_cut(&reading(1, 1), &reading(5, 2)));
+        assert!(!skips_cut(&ServerStats::default(), &reading(5, 1)));
     }
 }

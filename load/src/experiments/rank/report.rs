@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use cleave_common::statistics::{Difference, LOOKS_MAX, Test, Verdict};
 use cleave_load_analysis::statements::TracedStatements;
-use cleave_load_analysis::verdict::gain::SHARE_MIN;
 use cleave_load_generator::progress::Event;
 use cleave_protocol::api::load_tests::LoadEstimate;
 use cleave_protocol::api::placement::{Mode, Placement};
@@ -69,13 +68,19 @@ impl Run<'_> {
             .collect();
         operations.sort_by(|a, b| b.time.added_ns.total_cmp(&a.time.added_ns));
 
-        let share = own.cpu_share(base, &self.mix);
+        let of_cpu = self.cpu_samples(side);
+        let (cpu_share, cpu_share_max) = self.cpu_share(&of_cpu).map_or((None, None), |(share, error)| {
+            share_or_bound(share, error, self.traced_share_max(cut))
+        });
         RankedCut {
             is_typed: self.rank.typed.contains(cut),
             time: own.request_time(base, &self.mix, self.test()).map(Into::into),
             operations,
-            cpu_time: own.added_cpu_time(base, &self.mix, self.test()).map(Into::into),
-            cpu_share: share.and_then(|share| known_share(share.value, share.half_width(self.test().risk()))),
+            cpu_time: of_cpu
+                .added_cpu_time(base, &self.mix, self.test())
+                .map(Into::into),
+            cpu_share,
+            cpu_share_max,
             request_share: self.survey.request_share(cut.handlers()),
             crossing_calls: self.survey.crossing_calls(cut.handlers()),
             shared: shared_tables(&self.rounds.totals[0].statements, cut),
@@ -87,6 +92,27 @@ impl Run<'_> {
     /// Returns the samples of the monolith and those of a side.
     fn samples(&self, side: usize) -> (&Samples, &Samples) {
         (&self.rounds.samples[0], &self.rounds.samples[side])
+    }
+
+    /// Returns the samples from which the CPU times of a side follow.
+    fn cpu_samples(&self, side: usize) -> Samples {
+        let (base, own) = self.samples(side);
+        let handlers = side.checked_sub(1).map(|cut| self.cuts[cut].handlers());
+        own.without_bystanders(base, |operation| {
+            handlers.is_none_or(|handlers| self.survey.may_use(operation, handlers))
+        })
+    }
+
+    /// Returns the measured share of a cut in the CPU time, and half of its interval.
+    fn cpu_share(&self, own: &Samples) -> Option<(f64, f64)> {
+        let share = own.cpu_share(&self.rounds.samples[0], &self.mix)?;
+        Some((share.value, share.half_width(self.test().risk())))
+    }
+
+    /// Returns the largest share of the CPU time that the traces allow for a cut.
+    fn traced_share_max(&self, cut: &Cut) -> Option<f64> {
+        let all_ns = self.rounds.samples[0].least_cpu_time_ns(&self.mix, self.test().risk())?;
+        Some(self.survey.cpu_time_max_ns(cut.handlers())? / all_ns)
     }
 
     fn operation_times(&self, side: usize) -> impl Iterator<Item = (usize, Difference)> {
@@ -119,9 +145,8 @@ impl Run<'_> {
         }
 
         let share_error = |side: usize| {
-            let (base, own) = self.samples(side);
-            let share = own.cpu_share(base, &self.mix);
-            share.map_or(0.0, |share| share.half_width(self.test().risk()))
+            self.cpu_share(&self.cpu_samples(side))
+                .map_or(0.0, |(_, error)| error)
         };
         let share_errors: Vec<f64> = (1..self.sides.len()).map(share_error).collect();
         stopping::is_settled(&ranking, &share_errors)
@@ -213,7 +238,7 @@ impl Run<'_> {
         // The sides take turns, so each has only the cores of its own processes.
         result.cores.server = totals.cores(totals.cpu_seconds);
 
-        let cpu_time = self.rounds.samples[side].cpu_time(&self.mix);
+        let cpu_time = self.cpu_samples(side).cpu_time(&self.mix);
         result.cpu_seconds_per_request = cpu_time.map(|time| time.all_ns / 1e9);
         for service in &mut result.services {
             let is_moved = |handler: &HandlerName| !self.sides[side].process_of(handler).is_empty();
@@ -238,9 +263,17 @@ impl Run<'_> {
     }
 }
 
-/// Returns `None` if noise leaves open whether a share is nothing or a gain.
-fn known_share(share: f64, error: f64) -> Option<f64> {
-    (error <= share.max(SHARE_MIN)).then_some(share)
+/// Returns a share that is larger than its error, or else its upper bound if that says anything.
+///
+/// The traces can lower the bound, but not below the measured share: their few requests may have missed a costly case.
+fn share_or_bound(share: f64, error: f64, traced_max: Option<f64>) -> (Option<f64>, Option<f64>) {
+    if share > error {
+        return (Some(share.min(1.0)), None);
+    }
+
+    let measured_max = share.max(0.0) + error;
+    let bound = traced_max.map_or(measured_max, |traced| traced.max(share).min(measured_max));
+    (None, (bound < 1.0).then_some(bound))
 }
 
 /// Returns the tables that handlers on both sides of a cut use.
@@ -269,10 +302,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn share_that_is_mostly_noise_is_not_known() {
-        assert_eq!(known_share(0.01, 0.05), Some(0.01));
-        assert_eq!(known_share(0.6, 0.2), Some(0.6));
-        assert_eq!(known_share(0.05, 0.2), None);
+    fn share_within_its_error_has_only_the_lower_of_two_bounds() {
+        assert_eq!(share_or_bound(0.5, 0.25, Some(0.125)), (Some(0.5), None));
+
+        for (share, error, traced_max, bound) in [
+            (0.125, 0.25, None, Some(0.375)),
+            (-0.5, 0.25, None, Some(0.25)),
+            (-0.5, 0.25, Some(0.03), Some(0.03)),
+            (0.125, 0.25, Some(0.03), Some(0.125)),
+            (0.125, 0.25, Some(2.0), Some(0.375)),
+            (0.125, 1.0, None, None),
+        ] {
+            assert_eq!(share_or_bound(share, error, traced_max), (None, bound));
+        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ use cleave_protocol::Cut;
 use cleave_protocol::api::experiments::Overlay;
 use futures_util::future::{join_all, try_join_all};
 
-use super::cpu_time::{CpuTime, Idle};
+use super::cpu_time::{CpuTime, Idle, skips_cut};
 use super::pace::{self, PartPlan};
 use super::samples::{self, Part, Samples};
 use crate::experiments::driver::Driver;
@@ -159,7 +159,10 @@ impl<'r> Rounds<'r> {
 
                 let used = CpuTime::between(&outcome.before, &outcome.after);
                 let cpu_time = used.zip(idle[side]).map(|(used, idle)| used.without(idle, *time));
-                measured.push(Part::new(attempts, cpu_time));
+                measured.push(Part {
+                    skips_cut: skips_cut(&outcome.before, &outcome.after),
+                    ..Part::new(attempts, cpu_time)
+                });
             }
             samples.0.push(measured);
         }

@@ -25,6 +25,8 @@ pub(super) struct Part {
     /// Median time of those that have succeeded.
     pub(super) median_ns: Option<f64>,
     pub(super) cpu_time: Option<CpuTime>,
+    /// True if it is certain that no handler of the side's cut was called.
+    pub(super) skips_cut: bool,
 }
 
 pub(super) fn mix(scenario: &Scenario) -> Vec<f64> {
@@ -55,6 +57,7 @@ impl Part {
             succeeded_requests: attempts.iter().map(|attempt| attempt.succeeded as u64).sum(),
             median_ns: (!times_ns.is_empty()).then(|| median(&mut times_ns) as f64),
             cpu_time,
+            skips_cut: false,
         }
     }
 }
@@ -88,9 +91,40 @@ impl Samples {
         (!pairs.is_empty()).then(|| Difference::of_rounds(&pairs, test))
     }
 
+    /// Returns these samples with the parts of the base for each operation that has never called the cut.
+    ///
+    /// Such an operation moves and adds no CPU time. The noise of a frequent one would hide what a rare one does.
+    pub(super) fn without_bystanders(&self, base: &Self, may_use_cut: impl Fn(usize) -> bool) -> Self {
+        let is_bystander = |operation: usize| {
+            !may_use_cut(operation) && self.0.iter().all(|parts| parts[operation].skips_cut)
+        };
+
+        let mut samples = self.clone();
+        let operations = self.0.first().map_or(0, Vec::len);
+        for operation in (0..operations).filter(|operation| is_bystander(*operation)) {
+            for (parts, of_base) in samples.0.iter_mut().zip(&base.0) {
+                parts[operation] = of_base[operation];
+            }
+        }
+        samples
+    }
+
     /// Returns the CPU time of a request, if it is known for every part.
     pub(super) fn cpu_time(&self, mix: &[f64]) -> Option<CpuTime> {
-        self.cpu_time_without(mix, None)
+        let CpuTime { all_ns, cut_ns } = self.cpu_time_without(mix, None)?;
+        Some(CpuTime {
+            all_ns,
+            cut_ns: cut_ns.clamp(0.0, all_ns),
+        })
+    }
+
+    /// Returns the lower end of the CPU time of a request, if that is above 0.
+    pub(super) fn least_cpu_time_ns(&self, mix: &[f64], risk: f64) -> Option<f64> {
+        let all = self.cpu_time_without(mix, None)?;
+        let estimate = Estimate::jackknife(self.0.len(), |omitted| {
+            self.cpu_time_without(mix, omitted).unwrap_or(all).all_ns
+        })?;
+        Some(estimate.interval(risk).0).filter(|least_ns| *least_ns > 0.0)
     }
 
     fn cpu_time_without(&self, mix: &[f64], omitted: Option<usize>) -> Option<CpuTime> {
@@ -103,10 +137,7 @@ impl Samples {
             .per_request(mix, omitted, |part| Some(part.cpu_time?.all_ns))?
             .max(0.0);
         let cut_ns = self.per_request(mix, omitted, |part| Some(part.cpu_time?.cut_ns))?;
-        Some(CpuTime {
-            all_ns,
-            cut_ns: cut_ns.clamp(0.0, all_ns),
-        })
+        Some(CpuTime { all_ns, cut_ns })
     }
 
     /// Returns the CPU times of the base and of this side, without one round.
@@ -127,14 +158,15 @@ impl Samples {
     /// Estimates the share of the cut's handlers in the CPU time of the base.
     ///
     /// Their process also pays for its end of the remote calls, which is half of what the split adds. A split saves no
-    /// work, so less CPU time than in the base is noise.
+    /// work, so less CPU time than in the base is noise. The estimate can be negative: limited to 0, it would have no
+    /// error.
     pub(super) fn cpu_share(&self, base: &Self, mix: &[f64]) -> Option<Estimate> {
         let all = self.cpu_times(base, mix, None)?;
         Estimate::jackknife(self.0.len(), |omitted| {
             let (base_ns, own) = self.cpu_times(base, mix, omitted).unwrap_or(all);
             let added_ns = (own.all_ns - base_ns).max(0.0);
             let work_ns = (own.all_ns - added_ns).max(1.0);
-            ((own.cut_ns - added_ns / 2.0) / work_ns).clamp(0.0, 1.0)
+            (own.cut_ns - added_ns / 2.0) / work_ns
         })
     }
 
@@ -200,6 +232,7 @@ mod tests {
                 all_ns: all_ns * performed as f64,
                 cut_ns: cut_ns * performed as f64,
             }),
+            skips_cut: false,
         }
     }
 
@@ -229,6 +262,39 @@ mod tests {
         assert_eq!(values(split.operation_time(&base, 1, test)), (400.0, 480.0));
         assert_eq!(values(split.added_cpu_time(&base, &MIX, test)), (40.0, 44.0));
         assert_eq!(split.cpu_share(&base, &MIX).unwrap().value, 0.5);
+    }
+
+    /// Returns the split with noise in the frequent operation, which never calls the cut.
+    fn noisy_split() -> Samples {
+        let mut split = split();
+        for (parts, noise_ns) in split.0.iter_mut().zip([-30.0, -26.0].into_iter().cycle()) {
+            parts[0] = Part {
+                skips_cut: true,
+                ..part(4, 16.0, 16.0, noise_ns)
+            };
+        }
+        split
+    }
+
+    #[test]
+    fn share_below_zero_keeps_its_error() {
+        let share = noisy_split().cpu_share(&monolith(), &MIX).unwrap();
+        assert!(share.value < 0.0 && share.half_width(0.05) > 0.01, "{share:?}");
+    }
+
+    #[test]
+    fn operation_adds_no_noise_if_neither_traces_nor_counters_lead_it_to_the_cut() {
+        let share = |split: &Samples, is_in_traces: bool| {
+            let samples = split.without_bystanders(&monolith(), |_| is_in_traces);
+            samples.cpu_share(&monolith(), &MIX).unwrap().value
+        };
+
+        let mut split = noisy_split();
+        assert_eq!(share(&split, false), 0.5);
+        assert!(share(&split, true) < 0.0);
+
+        split.0[2][0].skips_cut = false;
+        assert!(share(&split, false) < 0.0);
     }
 
     #[test]

@@ -33,6 +33,8 @@ struct Request {
     /// Share of the scenario's requests for which it stands.
     weight: f64,
     handlers: Handlers,
+    /// Time in which each handler runs, or waits for something else than a handler.
+    occupied_ns: BTreeMap<HandlerName, u64>,
 }
 
 impl Survey {
@@ -55,6 +57,7 @@ impl Survey {
         let rows = traces.all().flat_map(|trace| &trace.spans);
         let mut handlers = Handlers::new();
         let mut counts: BTreeMap<Handlers, usize> = BTreeMap::new();
+        let mut occupied_ns: BTreeMap<HandlerName, u64> = BTreeMap::new();
         let mut work_ns = 0;
         for row in rows.filter(|row| !row.span.handler.is_reserved()) {
             let span = &row.span;
@@ -66,6 +69,7 @@ impl Survey {
             let own_ns = if span.kind == SpanKind::Client { 0 } else { row.self_ns };
             *self.work_ns.entry(span.handler.clone()).or_default() += weight * own_ns as f64;
             work_ns += own_ns;
+            *occupied_ns.entry(span.handler.clone()).or_default() += row.self_ns;
 
             let is_callee = |peer: &&HandlerName| !peer.is_reserved() && **peer != span.handler;
             if let (SpanKind::Client, Some(callee)) = (span.kind, span.peer.as_ref().filter(is_callee)) {
@@ -88,6 +92,7 @@ impl Survey {
             operation,
             weight,
             handlers,
+            occupied_ns,
         });
         work_ns
     }
@@ -123,6 +128,27 @@ impl Survey {
                 .iter()
                 .map(|(name, ns)| (*ns, handlers.contains(name))),
         )
+    }
+
+    /// Returns the most CPU time that these handlers can need for a request: all of their time in the traces.
+    ///
+    /// `None` if the traces lack some of their work: an operation, a message, or the reception of the request.
+    pub(super) fn cpu_time_max_ns(&self, handlers: &[HandlerName]) -> Option<f64> {
+        let is_complete = (0..self.operation_work.len()).all(|operation| self.is_traced(operation));
+        if !is_complete || handlers.iter().any(|handler| self.entries.contains(handler)) {
+            return None;
+        }
+
+        let mut sum_ns = 0.0;
+        for request in &self.requests {
+            for handler in handlers
+                .iter()
+                .filter(|handler| request.handlers.contains(*handler))
+            {
+                sum_ns += request.weight * *request.occupied_ns.get(handler)? as f64;
+            }
+        }
+        Some(sum_ns)
     }
 
     /// Returns the number of calls of a request between these handlers and the others.
@@ -198,6 +224,23 @@ pub(super) mod tests {
         assert_eq!(survey.crossing_calls(&names("prices+web")), 0.25);
         assert_eq!(survey.operation_work, [200, 1_500].map(Duration::from_nanos));
         assert_eq!(survey.entries, Handlers::from_iter(names("web")));
+    }
+
+    #[test]
+    fn traces_limit_the_cpu_time_only_if_they_have_all_of_the_work() {
+        let page = vec![vec![request(&[])]];
+        let order = vec![vec![request(&[
+            called("web", "orders", 399),
+            writes("orders", "items"),
+            vec![call("web", "email", Transport::Queue, 1)],
+        ])]];
+
+        let survey = Survey::new(&[0.75, 0.25], &[page, order.clone()]);
+        let limits = ["orders", "web", "email"].map(|cut| survey.cpu_time_max_ns(&names(cut)));
+        assert_eq!(limits, [Some(100.0), None, None]);
+
+        let incomplete = Survey::new(&[0.75, 0.25], &[Vec::new(), order]);
+        assert_eq!(incomplete.cpu_time_max_ns(&names("orders")), None);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The tables of a ranking: all cuts, the reason for the place of each, and the operations of the best one.
 
-use cleave_load_analysis::verdict::{Change, Judgement, Standing};
+use cleave_load_analysis::verdict::{Change, Judgement, Standing, percent_bound};
 use cleave_report::document::{Cell, Section, Table, Tone};
 use cleave_report::format::{self, MeasuredChange, whole_percent};
 
@@ -49,11 +49,15 @@ pub(super) fn cuts(ranking: &Ranking) -> Option<Section> {
     let mut table = Table::new(&COLUMNS);
     for (cut, judgement) in ranking.judged() {
         let is_chosen = ranking.chosen().is_some_and(|chosen| chosen.cut == cut.cut);
+        let moved = match cut.cpu_share_max {
+            Some(bound) => format!("<{}", percent_bound(bound)),
+            None => share(cut.cpu_share),
+        };
         table.row([
             Cell::new(name(cut), if is_chosen { Tone::Strong } else { Tone::Plain }),
             added(cut.time).into(),
             added(cut.cpu_time).into(),
-            share(cut.cpu_share).into(),
+            moved.into(),
             share(cut.surviving_share).into(),
             cut.shared.len().to_string().into(),
             standing(judgement),

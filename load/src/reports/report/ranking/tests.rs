@@ -109,6 +109,17 @@ Apply it: cleave place together --split catalog
 }
 
 #[test]
+fn share_within_the_noise_shows_its_bound() {
+    let small = RankedCut {
+        cpu_share: None,
+        cpu_share_max: Some(0.032),
+        ..cut("ad", 0.0, 0.05)
+    };
+    let screen = report(vec![small]).to_document().to_screen();
+    assert!(screen.contains(" <4 % "), "{screen}");
+}
+
+#[test]
 fn eight_cuts_fit_one_screen_with_the_size_and_a_loop() {
     let others = (1..8).map(|number| cut(&format!("recommendation{number}"), 0.01, 1.5));
     let mut report = report(others.chain([cut("catalog", 0.5, 0.2)]).collect());
