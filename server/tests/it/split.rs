@@ -206,7 +206,7 @@ fn load_tests_of_the_api_use_the_scenario_beside_the_configuration() {
 /// A new option of the command must be added to the API and the Load page, or be listed here.
 #[test]
 fn the_api_has_every_option_of_load_that_names_no_file_or_host() {
-    let own_fields = "call compare duration focus name scenario split threshold verify";
+    let own_fields = "call compare duration focus name rank scenario split threshold verify";
     let terminal_only = "demo details html json junit markdown once progress runs-dir server target";
     let help = crate::support::cleave(&["load", "--help"]).ok().stdout;
     let options = help.lines().filter_map(|line| line.strip_prefix("      --"));
