@@ -248,6 +248,7 @@ async fn add_benefits(
             setting,
             report,
             report.rate_per_s,
+            experiment.load.rates_per_s.is_empty(),
         )
     });
 

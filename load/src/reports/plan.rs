@@ -130,6 +130,9 @@ pub struct FaultPlan {
     pub fault_ns: u64,
     /// Time after which a visitor gives up, and a request counts as failed.
     pub patience_ns: u64,
+    /// True if Cleave has chosen the rate. Then it may raise that of the other operations while handlers are busy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_chosen_rate: bool,
 }
 
 /// What a ranking has measured. It has no schedule to repeat, because its cuts and its pace follow from the code.

@@ -103,11 +103,10 @@ impl Run<'_> {
         };
         let scenario = &self.driver.work.scenario;
         let without_fault = split.sides.map(|side| &self.side_runs[side].without_fault[..]);
-        let operations =
-            match Operations::choose(scenario, self.plan.rate_per_s, &focus, &without_fault.concat()) {
-                Ok(operations) => operations,
-                Err(obstacle) => return Ok(Err(obstacle)),
-            };
+        let operations = match Operations::choose(scenario, self.plan, &focus, &without_fault.concat()) {
+            Ok(operations) => operations,
+            Err(obstacle) => return Ok(Err(obstacle)),
+        };
 
         busy.cores = cores;
         busy.own_cores = cores / 2;

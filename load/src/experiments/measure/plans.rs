@@ -160,6 +160,7 @@ impl Experiment {
                 .duration_ns
                 .unwrap_or_else(|| FaultPlan::usual_fault_ns(scenario, rate_per_s, false)),
             patience_ns: FaultPlan::usual_patience_ns(None),
+            has_chosen_rate: self.load.rates_per_s.is_empty(),
         })
     }
 }
@@ -172,6 +173,7 @@ impl FaultChoice {
         setting: &Setting,
         costs: &Report,
         rate_per_s: f64,
+        has_chosen_rate: bool,
     ) -> FaultPlan {
         let mut handlers = self.handlers.clone();
         if handlers.is_empty()
@@ -193,6 +195,7 @@ impl FaultChoice {
             fault_ns: fault_ns.max(patience_ns),
             patience_ns,
             handlers,
+            has_chosen_rate,
         };
         if self.kinds.is_empty() && costs.focus().is_some() && plan.has_split() {
             plan.kinds.push(FaultKind::Busy);

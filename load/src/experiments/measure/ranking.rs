@@ -89,7 +89,7 @@ pub(super) async fn examine_choice(
         let slowest = results.map(|result| request_seconds(&options.scenario, result));
         let light_per_s = UTILIZATION_MAX / (sides.len() as f64 * slowest.fold(0.0, f64::max));
         let rate_per_s = usual_rate(light_per_s.min(RATE_MAX));
-        let plan = choice.after_costs(&choice.handlers, &setting, report, rate_per_s);
+        let plan = choice.after_costs(&choice.handlers, &setting, report, rate_per_s, true);
         Box::pin(faults::add_to(report, options, plan, lease)).await;
     }
     report.changes = lease.changes().await;

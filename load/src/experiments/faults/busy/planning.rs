@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use cleave_common::statistics::OBSERVATIONS_MIN;
+use cleave_common::statistics::{OBSERVATIONS_MIN, median};
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::journal::Attempt;
+use cleave_load_generator::recorder::nanos;
 use cleave_load_model::scenario::Scenario;
 use cleave_protocol::api::side_figures::SideFigures;
 use cleave_protocol::{HandlerName, Transport};
 
+use crate::experiments::compare::UTILIZATION_MAX;
+use crate::experiments::trial::usual_rate;
 use crate::node::side::Side;
 use crate::reports::faults::BusyOutcome;
 use crate::reports::focus::Focus;
@@ -36,7 +39,7 @@ pub(super) struct Operations {
     /// Those that need the handlers.
     pub(super) busy: Scenario,
     pub(super) others: Scenario,
-    /// The part of the whole rate that the others have, in requests per second.
+    /// The rate of the others, in requests per second.
     pub(super) other_rate_per_s: f64,
 }
 
@@ -94,12 +97,30 @@ pub(super) fn users(own_cores: u32) -> usize {
     USERS_MAX.min(USERS_PER_CORE * own_cores as usize)
 }
 
+/// Returns how often the operations with these indexes should arrive per second: so that each block has a p95, as far as
+/// that is a light load for their times `without_fault`. Returns `None` if they have no times.
+fn wanted_arrivals_per_s(scenario: &Scenario, indexes: &[usize], without_fault: &[Attempt]) -> Option<f64> {
+    let mut weights = 0.0;
+    let mut seconds = 0.0;
+    for index in indexes {
+        let attempts = without_fault.iter().filter(|attempt| attempt.operation == *index);
+        let mut times_ns = Vec::from_iter(attempts.map(|attempt| nanos(attempt.ended - attempt.began)));
+        if !times_ns.is_empty() {
+            let weight = f64::from(scenario.operations[*index].weight);
+            weights += weight;
+            seconds += weight * median(&mut times_ns) as f64 / 1e9;
+        }
+    }
+    (seconds > 0.0)
+        .then(|| usual_rate(UTILIZATION_MAX * weights / seconds).min(P95_OPERATIONS / BLOCK_SECONDS_MAX))
+}
+
 impl Operations {
     /// Leaves out operations without a trace. So it does with others that have failed `without_fault`, because a failure
     /// counts as a long wait.
     pub(super) fn choose(
         scenario: &Scenario,
-        rate_per_s: f64,
+        plan: &FaultPlan,
         focus: &Focus,
         without_fault: &[Attempt],
     ) -> Result<Self, BusyOutcome> {
@@ -122,8 +143,14 @@ impl Operations {
         others.retain(|index| failures.clone().all(|attempt| attempt.operation != *index));
         let arrivals = others
             .iter()
-            .map(|index| scenario.arrivals_per_s(*index, rate_per_s));
-        let arrivals_per_s: f64 = arrivals.sum();
+            .map(|index| scenario.arrivals_per_s(*index, plan.rate_per_s));
+        let mut arrivals_per_s: f64 = arrivals.sum();
+        // A chosen rate is light for the slowest operations, which are often the busy ones.
+        if plan.has_chosen_rate
+            && let Some(wanted_per_s) = wanted_arrivals_per_s(scenario, &others, without_fault)
+        {
+            arrivals_per_s = arrivals_per_s.max(wanted_per_s);
+        }
         if arrivals_per_s * BLOCK_SECONDS_MAX * (OBSERVATIONS_MIN as f64) < P95_OPERATIONS {
             return Err(BusyOutcome::TooFewRequests);
         }
@@ -151,6 +178,8 @@ impl Operations {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Instant;
+
     use cleave_load_generator::test_server::shop_scenario;
     use cleave_protocol::api::placement::Mode;
     use serde_json::json;
@@ -159,6 +188,18 @@ mod tests {
 
     fn names(names: &str) -> Vec<HandlerName> {
         names.split(' ').map(|name| name.parse().unwrap()).collect()
+    }
+
+    fn plan_at(rate_per_s: f64, has_chosen_rate: bool) -> FaultPlan {
+        FaultPlan {
+            sides: Vec::new(),
+            rate_per_s,
+            handlers: names("ad"),
+            kinds: Vec::new(),
+            fault_ns: 1,
+            patience_ns: 1,
+            has_chosen_rate,
+        }
     }
 
     #[test]
@@ -188,11 +229,7 @@ mod tests {
     fn named_placements_have_a_split_unless_they_merge() {
         let plan = |modes: [Mode; 2]| FaultPlan {
             sides: modes.map(Side::of_mode).into(),
-            rate_per_s: 1.0,
-            handlers: names("ad"),
-            kinds: Vec::new(),
-            fault_ns: 1,
-            patience_ns: 1,
+            ..plan_at(1.0, false)
         };
         assert!(plan([Mode::Together, Mode::Apart]).has_split());
         assert!(!plan([Mode::Apart, Mode::Together]).has_split());
@@ -232,7 +269,7 @@ mod tests {
                 untraced: untraced.to_vec(),
                 ..Focus::default()
             };
-            Operations::choose(&scenario, rate_per_s, &focus, &[])
+            Operations::choose(&scenario, &plan_at(rate_per_s, false), &focus, &[])
         };
 
         // Of 22 requests, "view cart" has 3 and "check out" 2.
@@ -250,6 +287,40 @@ mod tests {
         assert_eq!(
             choose(2.0, &all[5..], &[]).err(),
             Some(BusyOutcome::TooFewRequests)
+        );
+    }
+
+    #[test]
+    fn chosen_rate_rises_as_far_as_the_times_of_the_others_allow() {
+        let scenario = shop_scenario();
+        let focus = Focus {
+            operations: vec!["check out".to_owned()],
+            ..Focus::default()
+        };
+        let began = Instant::now();
+        let arrivals_per_s = |plan: FaultPlan, other_ms: u64| {
+            let attempts = [(2, other_ms), (5, 900)].map(|(operation, ms)| Attempt {
+                operation,
+                began,
+                ended: began + Duration::from_millis(ms),
+                waited: Duration::ZERO,
+                succeeded: 1,
+                failure: None,
+            });
+            let operations = Operations::choose(&scenario, &plan, &focus, &attempts);
+            operations.map(|chosen| (chosen.other_rate_per_s / chosen.others.mean_steps()).round() as u32)
+        };
+
+        assert_eq!(arrivals_per_s(plan_at(1.0, true), 4), Ok(13));
+        assert_eq!(arrivals_per_s(plan_at(1.0, true), 40), Ok(5));
+        assert_eq!(arrivals_per_s(plan_at(44.0, true), 4), Ok(36));
+        assert_eq!(
+            arrivals_per_s(plan_at(1.0, true), 400),
+            Err(BusyOutcome::TooFewRequests)
+        );
+        assert_eq!(
+            arrivals_per_s(plan_at(1.0, false), 4),
+            Err(BusyOutcome::TooFewRequests)
         );
     }
 }
