@@ -177,11 +177,12 @@ impl Busy {
         };
 
         let [before, after] = [base, split].map(|side| format::duration(side.p95_ns));
+        let both = format!("{before} in {} and {after} in {}", base.name, split.name);
         let figures = match self.outcome {
             BusyOutcome::Protected => format!("falls from {before} to {after} in {}", split.name),
             BusyOutcome::Harmed => format!("rises from {before} to {after} in {}", split.name),
-            BusyOutcome::Same => format!("is the same on both sides: {before} and {after}"),
-            _ => format!("shows no clear difference: {before} and {after}"),
+            BusyOutcome::Same => format!("is the same on both sides: {both}"),
+            _ => format!("shows no clear difference: {both}"),
         };
         format!("{start}, the others' p95 {figures}.")
     }
