@@ -14,7 +14,7 @@ use cleave_report::format::{self, list, whole_percent};
 use super::{PlacementResult, Report, edges, loops, quality};
 use crate::reports::faults::FaultReport;
 use crate::reports::ranking::{RankedCut, Ranking, SharedState};
-use crate::reports::sizes::{ServiceSize, Sizes};
+use crate::reports::sizes::{ServiceSize, Sizes, cores_text};
 
 const TERMS: &str = "Cleave runs the same modules, called handlers, in one process (the monolith) or in several. A cut is \
     a set of handlers that move together into a process of their own, as they would into a service.";
@@ -37,6 +37,7 @@ pub(super) fn sentences(report: &Report, ranking: &Ranking) -> Vec<String> {
     if let Some(sizes) = sizes_of(report, ranking) {
         sentences.extend(sizes.sentence());
         sentences.extend(services_sentence(&sizes));
+        sentences.extend(sizes.caveat());
     }
     if ranking.cuts.is_empty() {
         sentences.extend(left_out(ranking));
@@ -117,9 +118,9 @@ fn services_sentence(sizes: &Sizes) -> Option<String> {
         Some(match service.cores.zip(service.replicas_text()) {
             Some((cores, replicas)) => {
                 format!(
-                    "{} ≈{} cores, {replicas} × {memory}",
+                    "{} {} cores, {replicas} × {memory}",
                     usage.name,
-                    format::ratio(cores)
+                    cores_text(cores)
                 )
             }
             None => {

@@ -25,12 +25,20 @@ impl Sizes {
             "For {} requests/s, {} needs {} cores at {} utilization",
             rate(rate_per_s),
             self.side,
-            calculated(format::ratio(self.cores()?)),
+            cores_text(self.cores()?),
             whole_percent(self.utilization)
         );
         Some(match self.cap().filter(|cap| cap.rate_per_s < rate_per_s) {
             Some(cap) => format!("{need}, but {}.", cap.clause()),
             None => format!("{need}."),
+        })
+    }
+
+    /// Says for how long the calculated figures were measured, if there are any.
+    pub(crate) fn caveat(&self) -> Option<String> {
+        self.rate_per_s.map(|_| {
+            let seconds = self.requests as f64 / self.measured_per_s;
+            format!("The size holds for this machine's speed during a measurement of {seconds:.0} s.")
         })
     }
 
@@ -82,7 +90,7 @@ impl Sizes {
             measured.resident_bytes.map(format::size),
         ];
         if self.rate_per_s.is_some() {
-            cells.push(service.cores.map(format::ratio).map(calculated));
+            cells.push(service.cores.map(cores_text));
             cells.push(service.replicas_text());
         }
 
@@ -147,6 +155,9 @@ impl Sizes {
             )],
         };
 
+        let remedy =
+            "That speed can vary by a factor of two on a virtual machine, so measure more than once.";
+        sentences.extend(self.caveat().map(|caveat| format!("{caveat} {remedy}")));
         sentences.push(
             "All handlers ran outside of the home node, as replicas must. Those that you leave on it need less CPU \
              time, because their requests cross no socket."
@@ -271,6 +282,16 @@ pub(crate) fn usage_section(report: &Report) -> Option<Section> {
 
 fn calculated(figure: impl std::fmt::Display) -> String {
     format!("≈{figure}")
+}
+
+/// Formats calculated cores with two digits. A measurement of a few seconds gives no more.
+pub(crate) fn cores_text(cores: f64) -> String {
+    let rounded: f64 = format!("{cores:.1e}").parse().unwrap_or(cores);
+    if (1.0..10.0).contains(&rounded) {
+        format!("≈{rounded:.1}")
+    } else {
+        calculated(rounded)
+    }
 }
 
 fn cpu_time(seconds: f64) -> String {

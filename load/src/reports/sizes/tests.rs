@@ -62,17 +62,25 @@ fn screen_marks_what_is_calculated() {
     };
     let screen = words(&report.to_document().to_screen());
     for expected in [
-        "For 1,000 requests/s, reports-apart needs ≈8.75 cores at 60 % utilization.",
+        "For 1,000 requests/s, reports-apart needs ≈8.8 cores at 60 % utilization.",
         "Size for 1,000 requests/s (measured at 200/s; ≈ is calculated)",
         "home 250 µs 30.0 MB ≈0.42 1 one home node",
-        "rest 1.00 ms 30.0 MB ≈1.67 ≈2",
-        "reports 4.00 ms 30.0 MB ≈6.67 ≈7",
+        "rest 1.00 ms 30.0 MB ≈1.7 ≈2",
+        "reports 4.00 ms 30.0 MB ≈6.7 ≈7",
     ] {
         assert!(screen.contains(expected), "{expected}\n{screen}");
     }
 
     let read = Report::from_json(report.to_json().as_bytes()).unwrap();
     assert_eq!(read.to_document(), report.to_document());
+}
+
+#[test]
+fn cores_have_two_digits() {
+    assert_eq!(
+        [0.0417, 0.996, 9.34, 9.96, 36.8, 1_234.0].map(cores_text),
+        ["≈0.042", "≈1.0", "≈9.3", "≈10", "≈37", "≈1200"]
+    );
 }
 
 #[test]

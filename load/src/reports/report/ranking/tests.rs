@@ -52,6 +52,8 @@ fn sizes(rate_per_s: Option<f64>) -> Box<Sizes> {
         side: "catalog-apart".to_owned(),
         rate_per_s,
         utilization: 0.6,
+        measured_per_s: 200.0,
+        requests: 800,
         services: [("rest", 4.5), ("catalog", 7.5)].map(service).into(),
         ..Sizes::default()
     })
@@ -100,8 +102,9 @@ catalog          +200 µs  +200 µs   50 %     95 %       0  worth it
 cart + checkout  +500 µs  +500 µs   30 %     95 %       1  shares data
 ad               <150 µs  <150 µs    2 %     95 %       0  no gain
 
-For 200 requests/s, the split needs ≈4.00 cores at 60 % utilization.
-Services: rest ≈1.50 cores, ≈2 × 50.0 MB; catalog ≈2.50 cores, ≈3 × 50.0 MB.
+For 200 requests/s, the split needs ≈4.0 cores at 60 % utilization.
+Services: rest ≈1.5 cores, ≈2 × 50.0 MB; catalog ≈2.5 cores, ≈3 × 50.0 MB.
+The size holds for this machine's speed during a measurement of 4 s.
 6 rounds at 150 requests/s · scenario \"shop\" · --details shows more
 Apply it: cleave place together --split catalog
 ";
