@@ -98,9 +98,18 @@ pub(super) fn document(report: &Report, ranking: &Ranking, head: Document) -> Do
     sections.extend(tables::cuts(ranking));
     sections.extend(of_page.into_iter().flatten().map(Section::off_screen));
     sections.extend(details.into_iter().flatten().map(Section::into_detail));
+    let is_temporary = report
+        .plan
+        .as_ref()
+        .is_some_and(|plan| plan.of_files || plan.demo);
+    let advice = if is_temporary {
+        "This node was temporary. On a node that runs these handlers"
+    } else {
+        "Apply it"
+    };
     Document {
         sections,
-        next: command.map(|command| format!("Apply it: {command}")),
+        next: command.map(|command| format!("{advice}: {command}")),
         provenance: Vec::new(),
         ..head
     }
