@@ -130,6 +130,12 @@ pub async fn run(rank: &Rank, lease: &Lease) -> anyhow::Result<Report> {
     };
     let mut ranking = run.measure(end).await?;
     ranking.left_out = left_out(&run.survey, &deployed, &run.cuts);
+    ranking.weights = run
+        .operations
+        .iter()
+        .cloned()
+        .zip(rank.options.scenario.weights())
+        .collect();
 
     let mut report = run.report();
     if ranking.verdict.is_none() {

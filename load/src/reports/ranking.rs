@@ -23,6 +23,9 @@ pub struct Ranking {
     pub verdict: Option<Verdict>,
     /// Handlers that are in no measured cut, each with the reason.
     pub left_out: Vec<LeftOut>,
+    /// The name and the weight of each operation of the scenario.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub weights: Vec<(String, u32)>,
 }
 
 /// What one cut costs and brings.

@@ -245,7 +245,7 @@ fn shared_sentence(state: &SharedState) -> String {
 }
 
 fn method_section(ranking: &Ranking, sizes: Option<&Sizes>) -> Section {
-    let mut paragraphs = Vec::new();
+    let mut paragraphs = Vec::from_iter(mix_sentence(ranking));
     if !ranking.cuts.is_empty() {
         paragraphs.push(format!(
             "Cleave ran the monolith and {} side by side, and sent the same requests to each in turns. Rare operations \
@@ -262,6 +262,17 @@ fn method_section(ranking: &Ranking, sizes: Option<&Sizes>) -> Section {
     paragraphs.extend(sizes.into_iter().flat_map(Sizes::method));
     paragraphs.extend(left_out(ranking));
     Section::with_paragraphs("Method", paragraphs)
+}
+
+/// Gives the share of each operation, on which all figures of an average request depend.
+fn mix_sentence(ranking: &Ranking) -> Option<String> {
+    let sum: f64 = ranking.weights.iter().map(|(_, weight)| f64::from(*weight)).sum();
+    let shares: Vec<String> = ranking
+        .weights
+        .iter()
+        .map(|(name, weight)| format!("\"{name}\" {}", format::percent(f64::from(*weight) / sum)))
+        .collect();
+    (shares.len() > 1).then(|| format!("The figures hold for this mix of operations: {}.", list(&shares)))
 }
 
 fn left_out(ranking: &Ranking) -> Option<String> {

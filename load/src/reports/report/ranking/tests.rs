@@ -182,6 +182,18 @@ fn page_has_its_parts_in_order_and_the_map_of_the_cut() {
 }
 
 #[test]
+fn method_names_the_mix_of_the_operations() {
+    let ranking = Ranking {
+        weights: vec![("index".to_owned(), 7), ("report".to_owned(), 1)],
+        ..Ranking::default()
+    };
+    assert_eq!(
+        method_section(&ranking, None).paragraphs,
+        ["The figures hold for this mix of operations: \"index\" 87.5 % and \"report\" 12.5 %."]
+    );
+}
+
+#[test]
 fn only_a_chosen_cut_with_the_same_answers_has_a_command() {
     let mut changed = with_three_cuts();
     changed.changed_answers = vec![ChangedAnswers::default()];
