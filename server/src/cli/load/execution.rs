@@ -105,7 +105,7 @@ impl Execution {
         if !self.experiment.has_sides() && self.repeated.is_none() {
             self.experiment.check_thresholds(&requests.scenario, &[])?;
         }
-        self.sink()(&Event::Notice(requests.describe()));
+        self.announce(&requests);
 
         if self.is_demo() {
             let addresses = shop.insert(TemporaryNode::start(&[], &[])?).addresses().await?;
@@ -131,11 +131,25 @@ impl Execution {
                 self.sink()(&Event::Notice(
                     "Those reach none of the moved handlers.".to_owned(),
                 ));
-                self.sink()(&Event::Notice(requests.describe()));
+                self.announce(&requests);
                 Box::pin(self.send(requests)).await
             }
             outcome => outcome,
         }
+    }
+
+    /// Names the requests. The sides of a comparison look like copies, but they use the databases of their node.
+    fn announce(&self, requests: &Requests) {
+        let mut notice = requests.describe();
+        let compares = self.experiment.is_comparison() || self.experiment.sides.rank;
+        let may_write = requests
+            .scenario
+            .steps()
+            .any(|step| step.method != http::Method::GET);
+        if compares && may_write && matches!(self.node, NodeKind::Running) {
+            notice += " They are sent many times, and what they write stays in the node's databases.";
+        }
+        self.sink()(&Event::Notice(notice));
     }
 
     /// Sends the requests to a running target, and delivers the result.
