@@ -76,11 +76,8 @@ impl Report {
             .collect();
         // A ranking has too many sides for a sentence about each, and the size follows its benefits.
         let is_plain = self.ranking.is_none();
-        let size = self
-            .sizes
-            .as_ref()
-            .filter(|_| is_plain)
-            .and_then(|sizes| sizes.sentence());
+        let sizes = self.sizes.iter().filter(|_| is_plain);
+        let size = sizes.flat_map(|sizes| sizes.sentence().into_iter().chain(sizes.caveat()));
         let of_sides = shed::sentences(self).into_iter().chain(queries::sentences(self));
         LoadSummary {
             title,

@@ -63,6 +63,7 @@ fn screen_marks_what_is_calculated() {
     let screen = words(&report.to_document().to_screen());
     for expected in [
         "For 1,000 requests/s, reports-apart needs ≈8.8 cores at 60 % utilization.",
+        "The size holds for this machine's speed during a measurement of 4 s.",
         "Size for 1,000 requests/s (measured at 200/s; ≈ is calculated)",
         "home 250 µs 30.0 MB ≈0.42 1 one home node",
         "rest 1.00 ms 30.0 MB ≈1.7 ≈2",
