@@ -149,7 +149,7 @@ impl Run<'_> {
                 .map_or(0.0, |(_, error)| error)
         };
         let share_errors: Vec<f64> = (1..self.sides.len()).map(share_error).collect();
-        stopping::is_settled(&ranking, &share_errors)
+        stopping::is_settled(&ranking, &share_errors, &self.survey.entries)
     }
 
     fn estimate(&self, side: usize, ranked: &RankedCut) -> Option<LoadEstimate> {
