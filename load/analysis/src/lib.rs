@@ -1,9 +1,11 @@
-//! Finds in traces what requests wait for, and judges cuts. Measurements and predictions share these rules.
+//! Finds in traces what requests wait for, and chooses and judges cuts. Measurements and predictions share these rules.
 //!
 //! Invariant: nothing here does I/O or reads a clock.
 
+pub mod candidates;
 pub mod loops;
 pub mod statements;
+pub mod survey;
 #[cfg(any(test, feature = "test-util"))]
 pub mod test_traces;
 pub mod traced_calls;

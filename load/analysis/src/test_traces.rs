@@ -1,4 +1,4 @@
-//! Traces with known loops of calls and known statements, for tests.
+//! Traces with known calls, loops and statements, for tests.
 
 #![expect(clippy::unwrap_used, reason = "only tests use it")]
 
@@ -10,6 +10,7 @@ use cleave_protocol::{HandlerName, Span, SpanId, SpanKind, SpanStatus, TraceId, 
 
 use crate::loops::{Loop, TracedLoops};
 use crate::statements::TracedStatements;
+use crate::survey::RequestTraces;
 
 /// Returns calls of 1 ms from `pricing` to `stock`, each with an overhead of 100 µs, which begin `gap_ns` apart.
 pub(crate) fn calls(count: u64, gap_ns: u64) -> Vec<SpanRow> {
@@ -115,4 +116,29 @@ pub fn loop_and_shared_table() -> TracedStatements {
         items(1, "shop", 5),
         [items(1, "shop", 4), vec![update]].concat(),
     ])
+}
+
+pub fn names(text: &str) -> Vec<HandlerName> {
+    text.split('+').map(|name| name.parse().unwrap()).collect()
+}
+
+/// Returns the spans of one call in which the callee runs so long.
+pub fn called(caller: &str, callee: &str, work_ns: u64) -> Vec<SpanRow> {
+    let mut served = call(callee, caller, Transport::Direct, work_ns);
+    served.span.kind = SpanKind::Server;
+    vec![call(caller, callee, Transport::Direct, 1), served]
+}
+
+pub fn writes(handler: &str, table: &str) -> Vec<SpanRow> {
+    let mut statement = call(handler, "db:shop", Transport::External, 1);
+    statement.span.attributes = vec![(DB_TABLES_WRITTEN.into(), Value::Text(table.into()))];
+    vec![statement]
+}
+
+/// Returns a request to `web`, which runs for 100 ns beside these calls.
+pub fn request(calls: &[Vec<SpanRow>]) -> RequestTraces {
+    RequestTraces {
+        request: trace([called("ingress", "web", 100), calls.concat()].concat()),
+        messages: Vec::new(),
+    }
 }

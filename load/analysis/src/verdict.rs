@@ -17,7 +17,7 @@ use self::gain::{NoGain, SHARE_MIN, Shares};
 const ADDED_TIME_MAX: f64 = 0.5;
 const ADDED_TIME_UNNOTICED_NS: f64 = 10e6;
 /// Gain that each further handler of a cut must bring, so that noise does not choose between a cut and a part of it.
-pub const GAIN_PER_HANDLER: f64 = 0.02;
+pub(crate) const GAIN_PER_HANDLER: f64 = 0.02;
 
 /// Up to this share of the CPU time, a larger one gains more. So a bound of the share is also one of the gain.
 const RISING_GAIN_MAX: f64 = 0.5;

@@ -6,13 +6,14 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, bail};
+use cleave_load_analysis::survey::{RequestTraces, TracedTrial};
 use cleave_load_model::scenario::Scenario;
 use cleave_protocol::HandlerName;
 use cleave_report::format;
 use http::HeaderValue;
 
 use crate::experiments::run::Options;
-use crate::experiments::traced_trials::{self, RequestTraces, TracedTrial};
+use crate::experiments::traced_trials;
 use crate::node::api::Api;
 use crate::node::side::Side;
 use crate::reports::focus::Focus;

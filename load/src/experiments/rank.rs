@@ -3,26 +3,25 @@
 //! Each cut has a side of its own. The rounds end when more precision cannot change the verdict, or when the time is up.
 //! Then the process of each cut is killed. Only the monolith and the side of the chosen cut run on.
 
-mod candidates;
 mod cpu_time;
 mod pace;
 mod report;
 mod rounds;
 mod samples;
 mod stopping;
-mod survey;
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use cleave_common::statistics::OBSERVATIONS_MIN;
+use cleave_load_analysis::candidates::{self, CUTS_MAX};
+use cleave_load_analysis::survey::{Handlers, Survey};
 use cleave_load_generator::progress::Event;
 use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::{Cut, HandlerName};
 use cleave_report::format::{list, plural};
 
 use self::rounds::Rounds;
-use self::survey::{Handlers, Survey};
 use crate::experiments::driver::Driver;
 use crate::experiments::focus::NotReached;
 use crate::experiments::run::{Options, mark_stopped};
@@ -31,7 +30,7 @@ use crate::node::lease::Lease;
 use crate::node::side::Side;
 use crate::node::sides::Sides;
 use crate::reports::plan::FaultPlan;
-use crate::reports::ranking::{CUTS_MAX, LeftOut, Ranking};
+use crate::reports::ranking::{LeftOut, Ranking};
 use crate::reports::report::Report;
 
 /// Smallest and largest number of times that each operation is traced.

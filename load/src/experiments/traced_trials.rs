@@ -5,11 +5,11 @@ use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use cleave_load_analysis::survey::{RequestTraces, TracedTrial};
 use cleave_load_generator::workload::UnfitScenario;
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::splitmix64;
 use cleave_protocol::TraceId;
-use cleave_protocol::api::traces::TraceDetail;
 use http::HeaderValue;
 
 use crate::experiments::once;
@@ -25,16 +25,6 @@ const PAUSE: Duration = Duration::from_millis(15);
 const SENDING_MAX: Duration = Duration::from_secs(2);
 /// Time limit for the traces to be complete.
 const WAIT_MAX: Duration = Duration::from_secs(5);
-
-/// One run of an operation that has a trace for each of its requests.
-pub(super) type TracedTrial = Vec<RequestTraces>;
-
-#[derive(Debug, Clone)]
-pub(super) struct RequestTraces {
-    pub(super) request: TraceDetail,
-    /// The traces of the messages that it has sent.
-    pub(super) messages: Vec<TraceDetail>,
-}
 
 /// Returns the trials of each operation. It is sent so many `times`, because other values of its variables can lead to
 /// other handlers. Fails if an operation never succeeds.
@@ -93,13 +83,6 @@ async fn read(api: &Api, ids: &[TraceId], deadline: Instant) -> Option<TracedTri
         trial.push(RequestTraces { request, messages });
     }
     Some(trial)
-}
-
-impl RequestTraces {
-    /// Returns the trace of the request, and then those of its messages.
-    pub(super) fn all(&self) -> impl Iterator<Item = &TraceDetail> {
-        [&self.request].into_iter().chain(&self.messages)
-    }
 }
 
 /// Fails if an operation has never succeeded, because it would spoil the whole comparison. `succeeded` has the indices

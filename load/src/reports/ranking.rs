@@ -8,9 +8,6 @@ use cleave_protocol::api::placement::Placement;
 use cleave_protocol::{Cut, HandlerName};
 use serde::{Deserialize, Serialize};
 
-/// Largest number of cuts in one ranking.
-pub const CUTS_MAX: usize = 8;
-
 /// The measured cuts, and the one to make.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

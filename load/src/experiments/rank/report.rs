@@ -297,8 +297,9 @@ fn shared_tables(statements: &TracedStatements, cut: &Cut) -> Vec<SharedState> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::survey::Survey;
-    use super::super::survey::tests::{names, request, writes};
+    use cleave_load_analysis::survey::Survey;
+    use cleave_load_analysis::test_traces::{names, request, writes};
+
     use super::*;
 
     #[test]

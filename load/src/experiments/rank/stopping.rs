@@ -1,9 +1,9 @@
 //! Says whether more precision could still change the verdict of a ranking. Pure.
 
+use cleave_load_analysis::survey::Handlers;
 use cleave_load_analysis::verdict::Decision;
 use cleave_protocol::Cut;
 
-use super::survey::Handlers;
 use crate::reports::ranking::{RankedCut, Ranking};
 
 /// Returns true if the verdict is decided, and stays the same with the chosen cut at the bad end of its intervals and all

@@ -2,7 +2,8 @@
 
 use cleave_load_generator::test_server::shop_scenario;
 
-use super::survey::tests::{called, names, request};
+use cleave_load_analysis::test_traces::{called, names, request};
+
 use super::*;
 
 fn rank(typed: &[&str]) -> Rank {

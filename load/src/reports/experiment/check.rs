@@ -1,5 +1,6 @@
 //! Refuses experiments whose parts contradict each other or have no effect. The messages name the options of the command.
 
+use cleave_load_analysis::candidates::CUTS_MAX;
 use cleave_load_generator::open_loop::USERS_MAX;
 use cleave_load_generator::recorder::nanos;
 use cleave_protocol::{InvalidInput, invalid};
@@ -7,7 +8,6 @@ use cleave_protocol::{InvalidInput, invalid};
 use super::values::{TIME_MAX, is_factor, is_rate};
 use super::{Experiment, Kind};
 use crate::node::side::Side;
-use crate::reports::ranking::CUTS_MAX;
 
 /// Largest number of loads in a comparison. More would leave too little time for each.
 const RATES_MAX: usize = 8;

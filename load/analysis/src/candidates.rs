@@ -6,15 +6,17 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use cleave_load_analysis::verdict::GAIN_PER_HANDLER;
-use cleave_load_analysis::verdict::gain::Shares;
 use cleave_protocol::{Cut, HandlerName};
 
-use super::survey::{Handlers, Survey};
-use crate::reports::ranking::CUTS_MAX;
+use crate::survey::{Handlers, Survey};
+use crate::verdict::GAIN_PER_HANDLER;
+use crate::verdict::gain::Shares;
+
+/// Largest number of cuts in one ranking.
+pub const CUTS_MAX: usize = 8;
 
 /// Returns the typed cuts, and then the most promising others. `bound` has the handlers that no placement can separate.
-pub(super) fn choose(survey: &Survey, bound: &[Handlers], typed: &[Cut]) -> Vec<Cut> {
+pub fn choose(survey: &Survey, bound: &[Handlers], typed: &[Cut]) -> Vec<Cut> {
     let reached = survey.reached();
     let mut proposed: Vec<Cut> = propose(survey, bound)
         .into_iter()
@@ -120,8 +122,8 @@ fn is_same_split(reached: &Handlers, cut: &Cut, other: &Cut) -> bool {
 mod tests {
     use cleave_protocol::api::traces::SpanRow;
 
-    use super::super::survey::tests::{called, names, request, writes};
     use super::*;
+    use crate::test_traces::{called, names, request, writes};
 
     /// Returns the survey of equally frequent operations, each with these calls.
     fn survey(operations: &[Vec<Vec<SpanRow>>]) -> Survey {

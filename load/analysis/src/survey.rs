@@ -3,26 +3,43 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cleave_load_analysis::statements::{LOOP_MIN, TracedStatements};
+use cleave_protocol::api::traces::TraceDetail;
 use cleave_protocol::{HandlerName, SpanKind, Transport};
 
-use crate::experiments::traced_trials::{RequestTraces, TracedTrial};
+use crate::statements::{LOOP_MIN, TracedStatements};
 
-pub(super) type Handlers = BTreeSet<HandlerName>;
+/// One run of an operation that has a trace for each of its requests.
+pub type TracedTrial = Vec<RequestTraces>;
+
+#[derive(Debug, Clone)]
+pub struct RequestTraces {
+    pub request: TraceDetail,
+    /// The traces of the messages that it has sent.
+    pub messages: Vec<TraceDetail>,
+}
+
+impl RequestTraces {
+    /// Returns the trace of the request, and then those of its messages.
+    pub fn all(&self) -> impl Iterator<Item = &TraceDetail> {
+        [&self.request].into_iter().chain(&self.messages)
+    }
+}
+
+pub type Handlers = BTreeSet<HandlerName>;
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Survey {
+pub struct Survey {
     /// Time for which each handler runs. It stands in for the CPU time, which only a process of its own shows.
-    pub(super) work_ns: BTreeMap<HandlerName, f64>,
+    pub work_ns: BTreeMap<HandlerName, f64>,
     /// Number of calls by caller and callee. Queued calls count as 0, because nobody waits for them.
-    pub(super) calls: BTreeMap<(HandlerName, HandlerName), f64>,
+    pub calls: BTreeMap<(HandlerName, HandlerName), f64>,
     /// Pairs of handlers between which one request makes many calls.
-    pub(super) chatty_pairs: BTreeSet<Handlers>,
+    pub chatty_pairs: BTreeSet<Handlers>,
     /// Handlers at which requests arrive.
-    pub(super) entries: Handlers,
+    pub entries: Handlers,
     /// Average time for which all handlers run for each operation, also for its messages.
-    pub(super) operation_work: Vec<Duration>,
-    pub(super) statements: TracedStatements,
+    pub operation_work: Vec<Duration>,
+    pub statements: TracedStatements,
     requests: Vec<Request>,
 }
 
@@ -39,7 +56,7 @@ struct Request {
 
 impl Survey {
     /// `mix` says how often each operation runs for one request of the scenario.
-    pub(super) fn new(mix: &[f64], trials: &[Vec<TracedTrial>]) -> Self {
+    pub fn new(mix: &[f64], trials: &[Vec<TracedTrial>]) -> Self {
         let mut survey = Self::default();
         for (operation, trials) in trials.iter().enumerate() {
             let count = trials.len().max(1) as u64;
@@ -98,16 +115,16 @@ impl Survey {
     }
 
     /// Returns the handlers that the requests use.
-    pub(super) fn reached(&self) -> Handlers {
+    pub fn reached(&self) -> Handlers {
         self.work_ns.keys().cloned().collect()
     }
 
-    pub(super) fn is_traced(&self, operation: usize) -> bool {
+    pub fn is_traced(&self, operation: usize) -> bool {
         self.requests.iter().any(|request| request.operation == operation)
     }
 
     /// Returns true if an operation uses one of these handlers, or if that is unknown.
-    pub(super) fn may_use(&self, operation: usize, handlers: &[HandlerName]) -> bool {
+    pub fn may_use(&self, operation: usize, handlers: &[HandlerName]) -> bool {
         let mut own = self
             .requests
             .iter()
@@ -116,13 +133,13 @@ impl Survey {
     }
 
     /// Returns the share of the requests that use one of these handlers.
-    pub(super) fn request_share(&self, handlers: &[HandlerName]) -> f64 {
+    pub fn request_share(&self, handlers: &[HandlerName]) -> f64 {
         let weights = self.requests.iter();
         share(weights.map(|request| (request.weight, request.uses(handlers))))
     }
 
     /// Returns the share of these handlers in the time for which all run.
-    pub(super) fn work_share(&self, handlers: &[HandlerName]) -> f64 {
+    pub fn work_share(&self, handlers: &[HandlerName]) -> f64 {
         share(
             self.work_ns
                 .iter()
@@ -133,7 +150,7 @@ impl Survey {
     /// Returns the most CPU time that these handlers can need for a request: all of their time in the traces.
     ///
     /// `None` if the traces lack some of their work: an operation, a message, or the reception of the request.
-    pub(super) fn cpu_time_max_ns(&self, handlers: &[HandlerName]) -> Option<f64> {
+    pub fn cpu_time_max_ns(&self, handlers: &[HandlerName]) -> Option<f64> {
         let is_complete = (0..self.operation_work.len()).all(|operation| self.is_traced(operation));
         if !is_complete || handlers.iter().any(|handler| self.entries.contains(handler)) {
             return None;
@@ -152,7 +169,7 @@ impl Survey {
     }
 
     /// Returns the number of calls of a request between these handlers and the others.
-    pub(super) fn crossing_calls(&self, handlers: &[HandlerName]) -> f64 {
+    pub fn crossing_calls(&self, handlers: &[HandlerName]) -> f64 {
         let edges = self.calls.iter();
         let crossing =
             edges.filter(|((caller, callee), _)| handlers.contains(caller) != handlers.contains(callee));
@@ -178,38 +195,11 @@ fn share(values: impl Iterator<Item = (f64, bool)>) -> f64 {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use cleave_load_generator::test_server::traces::{call, trace};
-    use cleave_protocol::api::traces::SpanRow;
-    use cleave_protocol::external::DB_TABLES_WRITTEN;
-    use cleave_protocol::span::Value;
 
     use super::*;
-
-    pub fn names(text: &str) -> Vec<HandlerName> {
-        text.split('+').map(|name| name.parse().unwrap()).collect()
-    }
-
-    /// Returns the spans of one call in which the callee runs so long.
-    pub fn called(caller: &str, callee: &str, work_ns: u64) -> Vec<SpanRow> {
-        let mut served = call(callee, caller, Transport::Direct, work_ns);
-        served.span.kind = SpanKind::Server;
-        vec![call(caller, callee, Transport::Direct, 1), served]
-    }
-
-    pub fn writes(handler: &str, table: &str) -> Vec<SpanRow> {
-        let mut statement = call(handler, "db:shop", Transport::External, 1);
-        statement.span.attributes = vec![(DB_TABLES_WRITTEN.into(), Value::Text(table.into()))];
-        vec![statement]
-    }
-
-    /// Returns a request to `web`, which runs for 100 ns beside these calls.
-    pub fn request(calls: &[Vec<SpanRow>]) -> RequestTraces {
-        RequestTraces {
-            request: trace([called("ingress", "web", 100), calls.concat()].concat()),
-            messages: Vec::new(),
-        }
-    }
+    use crate::test_traces::{called, names, request, writes};
 
     #[test]
     fn figures_follow_the_mix_and_not_the_number_of_trials() {
