@@ -295,6 +295,24 @@ fn secrets_become_environment_variables() {
 }
 
 #[test]
+fn token_in_a_path_becomes_a_variable_and_an_id_stays() {
+    let ids = [
+        "3f2b8c1e-7d4a-4e9b-a6c5-0d1e2f3a4b5c",
+        "507f1f77bcf86cd799439011",
+        "findCustomerById",
+    ];
+    let commands = format!(
+        "curl http://h/reset/k7Rw2ZpQx94LmB3vTn8c\ncurl http://h/{}",
+        ids.join("/")
+    );
+
+    let (converted, _) = converted(&commands);
+    assert_eq!(converted.environment, ["LOAD_RESET"]);
+    assert!(!converted.toml.contains("k7Rw2"), "{converted:?}");
+    assert!(converted.toml.contains(&ids.join("/")), "{converted:?}");
+}
+
+#[test]
 fn recorded_server_cannot_name_environment_variables() {
     let body = json_body(json!({ "a": "\u{fdd0}HOME\u{fdd0}", "b": "{env:HOME}" }));
     let recording = har(&[entry(

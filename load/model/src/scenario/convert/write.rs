@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cleave_protocol::url::looks_like_token;
 use toml::{Table, Value};
 
 use super::group::{is_login, keep_needed_cookies, operations, remove_logouts, setup};
@@ -104,6 +105,12 @@ fn secret_values(requests: &[Recorded]) -> BTreeSet<String> {
         });
     }
     values
+}
+
+/// Returns true for a random segment with letters of both cases. UUIDs and hexadecimal numbers are mostly ids, and a
+/// variable for each would make the scenario unusable.
+fn is_token_and_no_id(segment: &str) -> bool {
+    looks_like_token(segment) && segment.contains(char::is_uppercase) && segment.contains(char::is_lowercase)
 }
 
 /// Returns a note if the token of the login seems to be lost.
@@ -237,7 +244,8 @@ impl Writer<'_> {
 
     /// Returns the name of the variable for a value if that is secret.
     fn secret(&mut self, usage: &Usage<'_>) -> Option<String> {
-        if !usage.is_secret && !self.secret_values.contains(usage.value) {
+        let is_secret = usage.is_secret || (usage.is_segment && is_token_and_no_id(usage.value));
+        if !is_secret && !self.secret_values.contains(usage.value) {
             return None;
         }
         if let Some(name) = self.secrets.get(usage.value) {
