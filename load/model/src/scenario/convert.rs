@@ -123,7 +123,7 @@ impl Recorded {
         let mut headers = Headers::default();
         let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
         if !user.is_empty() {
-            headers.or_insert("Authorization", curl::BASIC_LOGIN);
+            headers.or_insert("Authorization", &curl::basic_login(user));
         }
         Self {
             method: method.to_ascii_uppercase(),

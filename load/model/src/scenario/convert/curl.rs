@@ -6,10 +6,7 @@ use cleave_common::toml_document::Problem;
 use cleave_protocol::{InvalidInput, invalid};
 
 use super::shell::{self, Command};
-use super::{Body, Field, Headers, Recorded};
-
-/// Stands for a user and a password, which the scenario reads from the environment in any case.
-pub(super) const BASIC_LOGIN: &str = "Basic user-and-password";
+use super::{Body, Field, Headers, Recorded, VARIABLE_MARK};
 
 /// Options with a value that change the request, each with its letter.
 const OPTIONS: [(&str, char); 17] = [
@@ -41,6 +38,12 @@ const IGNORED_OPTIONS: (&str, &str) = (
     "omwcxD",
     "output max-time write-out cookie-jar proxy dump-header connect-timeout retry retry-delay cacert resolve max-redirs",
 );
+
+/// Returns a header that stands for a user and a password. The scenario reads it from the environment in any case, so
+/// its text only has to tell logins apart.
+pub(super) fn basic_login(login: &str) -> String {
+    format!("Basic login:{}", login.replace(VARIABLE_MARK, "$"))
+}
 
 /// Returns the requests of all `curl` commands of a script.
 pub(super) fn parse(text: &str, notes: &mut Vec<String>) -> Result<Vec<Recorded>, Problem> {
@@ -159,7 +162,7 @@ impl Curl {
                     .push((name.trim().to_owned(), value.trim().to_owned()));
             }
             "referer" | "user-agent" => self.headers.or_insert(name, &value),
-            "user" => self.headers.or_insert("Authorization", BASIC_LOGIN),
+            "user" => self.headers.or_insert("Authorization", &basic_login(&value)),
             "oauth2-bearer" => self
                 .headers
                 .or_insert("Authorization", &format!("Bearer {value}")),

@@ -167,8 +167,25 @@ impl Builder<'_, '_> {
         }
     }
 
-    /// Returns the template of a text with names and values of its own, such as XML or GraphQL.
+    /// Returns the template of a text that can have URLs with passwords, and names and values of its own.
     fn free_text(&mut self, text: &str) -> String {
+        static LOGIN: LazyLock<Regex> =
+            LazyLock::new(|| Regex::new(r#"://[^\s"/:]*:([^\s"/]+)@"#).expect("the expression is valid"));
+
+        let mut out = String::new();
+        let mut done = 0;
+        for password in LOGIN.captures_iter(text).filter_map(|login| login.get(1)) {
+            if let Some((variable, _)) = self.variable("password", password.as_str(), false, true) {
+                let before = self.named_values(&text[done..password.start()]);
+                out.push_str(&format!("{before}{{{variable}}}"));
+                done = password.end();
+            }
+        }
+        out + &self.named_values(&text[done..])
+    }
+
+    /// Returns the template of a text with names and values of its own, such as XML or GraphQL.
+    fn named_values(&mut self, text: &str) -> String {
         static NAMED: LazyLock<Regex> = LazyLock::new(|| {
             let regex = r#"([\w-]+)(?:["']?\s*[:=]\s*(?:"([^"]*)"|'([^']*)'|([^\s"'<>&,;(){}\[\]]+))|>([^<>]+)</)|(eyJ[\w.-]+)"#;
             Regex::new(regex).expect("the expression is valid")

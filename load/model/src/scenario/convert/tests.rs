@@ -295,6 +295,28 @@ fn secrets_become_environment_variables() {
 }
 
 #[test]
+fn each_basic_login_has_its_own_variable() {
+    let commands = "curl -u ann:first http://h/a\ncurl http://bo:second@h/b\ncurl -u ann:first http://h/c\n\
+                    curl -u \"$NAME:third\" http://h/d";
+
+    let (converted, _) = converted(commands);
+    assert_eq!(converted.environment.len(), 3, "{converted:?}");
+    for password in ["first", "second", "third"] {
+        assert!(!converted.toml.contains(password), "{converted:?}");
+    }
+}
+
+#[test]
+fn password_of_a_url_in_a_body_becomes_a_variable() {
+    let (converted, _) = converted(r#"curl http://h/ --json '{"db":"postgres://app:s3c@ret@db/shop"}'"#);
+    assert_eq!(converted.environment, ["LOAD_PASSWORD"]);
+    assert!(
+        converted.toml.contains("postgres://app:{password}@db/shop"),
+        "{converted:?}"
+    );
+}
+
+#[test]
 fn token_in_a_path_becomes_a_variable_and_an_id_stays() {
     let ids = [
         "3f2b8c1e-7d4a-4e9b-a6c5-0d1e2f3a4b5c",
