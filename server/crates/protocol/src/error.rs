@@ -10,6 +10,8 @@ pub const MESSAGE_BYTES_MAX: usize = 1024;
 
 /// The detail of an error whose call was shed.
 const SHED: &str = "shed";
+/// The detail of an error whose callee is stopped.
+const STOPPED: &str = "stopped";
 
 /// Stable error code, used on the wire and in the `call-error` record of WIT.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -102,6 +104,16 @@ impl CallError {
     /// Returns true if [`shed`](Self::shed) has created the error, on any node.
     pub fn is_shed(&self) -> bool {
         self.code == ErrorCode::Overloaded && self.detail.as_deref() == Some(SHED)
+    }
+
+    /// Creates the error of a call whose callee an operator has stopped. Nothing ran.
+    pub fn stopped(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::NotFound, message).with_detail(STOPPED)
+    }
+
+    /// Returns true if [`stopped`](Self::stopped) has created the error, on any node, even if its code was changed.
+    pub fn is_stopped(&self) -> bool {
+        self.detail.as_deref() == Some(STOPPED)
     }
 
     /// Returns the stack of the guest that trapped or was interrupted, as lines for people.

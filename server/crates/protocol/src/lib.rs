@@ -26,6 +26,7 @@ pub mod limits;
 pub mod log_record;
 pub mod machine;
 pub mod name;
+pub mod outcome;
 pub mod parts;
 pub mod policy;
 pub mod profile;
@@ -48,6 +49,7 @@ pub use name::{
     DatabaseName, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName, QueueName, SideId,
     TypeHash, edge_name,
 };
+pub use outcome::Outcome;
 pub use span::{CalleeStages, CallerStages, Span, SpanKind, SpanStatus};
 pub use suggest::{did_you_mean, suggest};
 pub use trace::{SpanId, TraceContext, TraceId};

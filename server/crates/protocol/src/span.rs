@@ -222,9 +222,13 @@ impl Span {
         self.attributes.iter().any(|(name, _)| name.as_ref() == UNSAMPLED)
     }
 
-    /// Sets the status of a failed call, and keeps the stack of its error.
+    /// Sets the status and the outcome of a failed call, and keeps the stack of its error.
     pub fn fail(&mut self, error: &CallError) {
         self.status = error.into();
+        if !self.is_external_call() || error.unsent {
+            self.set_outcome(error.outcome());
+        }
+
         let stack = error.stack().map(|stack| Value::Text(stack.into()));
         self.attributes
             .extend(stack.map(|stack| (STACKTRACE.into(), stack)));
