@@ -27,7 +27,7 @@ pub use cleave_protocol::api::load_requests::REDACTED;
 pub use of_node::{hide_node_secrets, stored_form};
 
 /// Words in the names of secret values.
-const SECRET_WORDS: [&str; 28] = [
+const SECRET_WORDS: [&str; 29] = [
     "apikey",
     "auth",
     "authorization",
@@ -37,6 +37,7 @@ const SECRET_WORDS: [&str; 28] = [
     "credential",
     "credentials",
     "csrf",
+    "hmac",
     "jwt",
     "key",
     "otp",
@@ -226,9 +227,15 @@ impl Found {
     fn value(&mut self, name: &str, value: &mut Value, is_secret: bool) {
         let is_secret = is_secret || self.hides_all || is_secret_name(name);
         match value {
-            Value::Table(table) => table
-                .iter_mut()
-                .for_each(|(name, value)| self.value(name, value, is_secret)),
+            Value::Table(table) => {
+                let is_label = |(name, value): (&String, &Value)| {
+                    value.as_str().is_some_and(|text| is_secret_label(name, text))
+                };
+                let has_label = table.iter().any(is_label);
+                for (name, value) in table {
+                    self.value(name, value, is_secret || (has_label && is_labelled_field(name)));
+                }
+            }
             Value::Array(values) => values
                 .iter_mut()
                 .for_each(|value| self.value(name, value, is_secret)),
@@ -494,6 +501,21 @@ pub fn is_secret_name(name: &str) -> bool {
         .any(|word| SECRET_WORDS.contains(&word.as_str()) || word.ends_with("token"))
 }
 
+/// Returns true for the first field of a pair such as `{"name": "password", "value": "…"}`, as forms are often sent.
+pub(crate) fn is_secret_label(field: &str, text: &str) -> bool {
+    let labels = ["name", "key", "field", "id", "type"];
+    labels.iter().any(|label| field.eq_ignore_ascii_case(label))
+        && !text.contains(char::is_whitespace)
+        && is_secret_name(text)
+}
+
+/// Returns true for the second field of [such a pair](is_secret_label).
+pub(crate) fn is_labelled_field(field: &str) -> bool {
+    ["value", "values"]
+        .iter()
+        .any(|known| field.eq_ignore_ascii_case(known))
+}
+
 /// Splits a parameter after its `=`. All of it is the value if it has no name, or a name that may be secret itself.
 fn split_parameter(parameter: &str) -> (&str, &str) {
     let end = parameter
@@ -508,7 +530,7 @@ fn is_secret_parameter(key: &str, value: &str) -> bool {
     is_token || has_secret(key) || url_has_secret(value)
 }
 
-fn is_secret_parameter_name(name: &str) -> bool {
+pub(crate) fn is_secret_parameter_name(name: &str) -> bool {
     // These words mean other things in bodies. `PHPSESSID` and `JSESSIONID` are one word each.
     let is_credential = |word: &String| {
         matches!(word.as_str(), "session" | "sid" | "sig")

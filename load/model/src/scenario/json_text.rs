@@ -1,11 +1,12 @@
 //! Finds the strings and numbers of JSON text without building a tree. So the text around them can stay as it is.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::secrets::is_secret_name;
+use crate::secrets::{is_labelled_field, is_secret_label, is_secret_name};
 
 /// Deepest nesting that is read, as in `serde_json`.
 const DEPTH_MAX: usize = 128;
@@ -19,10 +20,30 @@ pub(crate) struct Level<'t> {
     pub(crate) index: Option<usize>,
     /// True if this name or one around it says that its values are secret.
     pub(crate) is_secret: bool,
+    /// The secret name that another field of the object gives to the current one.
+    pub(crate) label: Option<Cow<'t, str>>,
+    /// Offset of the opening bracket.
+    start: usize,
 }
 
+/// The secret names in objects such as `{"name": "password", "value": "…"}`, by the offset of the object.
+type Labels<'t> = HashMap<usize, Cow<'t, str>>;
+
 /// Calls `visit` with the levels, the offset and the text of each string and number, except the names of fields.
-pub(crate) fn for_each_scalar<'t>(json: &'t str, mut visit: impl FnMut(&[Level<'t>], usize, &'t str)) {
+pub(crate) fn for_each_scalar<'t>(json: &'t str, visit: impl FnMut(&[Level<'t>], usize, &'t str)) {
+    // A label can follow its value.
+    let mut labels = Labels::new();
+    walk(json, &Labels::new(), |levels, _, scalar| {
+        let text = unquoted(scalar);
+        if let Some(level) = levels.last().filter(|level| is_secret_label(&level.name, &text)) {
+            labels.insert(level.start, text);
+        }
+    });
+
+    walk(json, &labels, visit);
+}
+
+fn walk<'t>(json: &'t str, labels: &Labels<'t>, mut visit: impl FnMut(&[Level<'t>], usize, &'t str)) {
     let mut levels: Vec<Level<'t>> = Vec::new();
     let mut at = 0;
     while let Some(&first) = json.as_bytes().get(at)
@@ -37,6 +58,8 @@ pub(crate) fn for_each_scalar<'t>(json: &'t str, mut visit: impl FnMut(&[Level<'
                     name,
                     index,
                     is_secret,
+                    label: None,
+                    start: at,
                 });
             }
             (b']' | b'}', _) => drop(levels.pop()),
@@ -49,8 +72,13 @@ pub(crate) fn for_each_scalar<'t>(json: &'t str, mut visit: impl FnMut(&[Level<'
                 match levels.as_mut_slice() {
                     [outer @ .., level] if json[at + scalar.len()..].trim_start().starts_with(':') => {
                         level.name = unquoted(scalar);
-                        level.is_secret =
-                            outer.last().is_some_and(|outer| outer.is_secret) || is_secret_name(&level.name);
+                        level.label = labels
+                            .get(&level.start)
+                            .filter(|_| is_labelled_field(&level.name))
+                            .cloned();
+                        level.is_secret = outer.last().is_some_and(|outer| outer.is_secret)
+                            || level.label.is_some()
+                            || is_secret_name(&level.name);
                     }
                     _ => visit(&levels, at, scalar),
                 }

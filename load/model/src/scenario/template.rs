@@ -213,6 +213,7 @@ pub(super) fn encode(value: &Value, place: Place, out: &mut Vec<u8>) -> Result<(
         Place::Header if text.bytes().any(|byte| byte.is_ascii_control() && byte != b'\t') => {
             return Err("has a line break or another control character, which no header can have");
         }
+        Place::JsonNumber if text.is_empty() => return Err("is empty, but must be a number"),
         Place::JsonNumber if serde_json::from_str::<serde_json::Number>(text).is_err() => {
             return Err(
                 "is not a number such as 3 or 2.5, without a unit or a separator of thousands (beside semicolons, `1.250` can be one)",

@@ -349,7 +349,9 @@ impl Builder<'_, '_> {
         let mut out = String::new();
         let mut done = 0;
         json_text::for_each_scalar(json, |levels, start, scalar| {
-            let name = levels.last().map_or("", |level| &level.name);
+            let name = levels
+                .last()
+                .map_or("", |level| level.label.as_ref().unwrap_or(&level.name));
             let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
             let is_secret = levels.last().is_some_and(|level| level.is_secret);
             let is_number = !scalar.starts_with('"');

@@ -317,21 +317,46 @@ fn password_of_a_url_in_a_body_becomes_a_variable() {
 }
 
 #[test]
-fn token_in_a_path_becomes_a_variable_and_an_id_stays() {
-    let ids = [
+fn random_value_becomes_a_variable_unless_its_field_is_an_id() {
+    let places = [
+        "http://h/reset/@",
+        "http://h/?state=@",
+        "http://h/?session_id=@",
+        "http://h/ -d invitation=@",
+        r#"http://h/ --json '{"invitation":"@"}'"#,
+        r#"http://h/ --json '{"callback":"https://chat.example/hooks/@"}'"#,
+    ];
+    for value in [
+        "k7Rw2ZpQx94LmB3vTn8c",
         "3f2b8c1e-7d4a-4e9b-a6c5-0d1e2f3a4b5c",
         "507f1f77bcf86cd799439011",
-        "findCustomerById",
-    ];
-    let commands = format!(
-        "curl http://h/reset/k7Rw2ZpQx94LmB3vTn8c\ncurl http://h/{}",
-        ids.join("/")
-    );
+    ] {
+        for place in places {
+            let (converted, _) = converted(&format!("curl {}", place.replace('@', value)));
+            assert_eq!(converted.environment.len(), 1, "{converted:?}");
+            assert!(!converted.toml.contains(value), "{converted:?}");
+        }
 
-    let (converted, _) = converted(&commands);
-    assert_eq!(converted.environment, ["LOAD_RESET"]);
-    assert!(!converted.toml.contains("k7Rw2"), "{converted:?}");
-    assert!(converted.toml.contains(&ids.join("/")), "{converted:?}");
+        let (converted, _) = converted(&format!("curl http://h/findCustomerById?customer_id={value}"));
+        assert!(converted.environment.is_empty(), "{converted:?}");
+    }
+}
+
+#[test]
+fn value_with_a_secret_label_becomes_a_variable() {
+    for pair in [
+        r#""name":"password","value":"SECRET-1""#,
+        r#""Value":"SECRET-1","Name":"password""#,
+    ] {
+        let body = format!(r#"[{{"name":"user","value":"ann"}},{{{pair}}}]"#);
+        let (converted, _) = converted(&format!("curl 'http://h/?hmac=SECRET-2' --json '{body}'"));
+        assert_eq!(converted.environment, ["LOAD_HMAC", "LOAD_PASSWORD"]);
+        assert!(converted.toml.contains("ann"), "{converted:?}");
+    }
+
+    let written =
+        "[[operations]]\nsteps = [{ path = '/', json = [{ name = 'password', value = 'SECRET-1' }] }]";
+    assert!(!crate::secrets::redact(written).toml.contains("SECRET-1"));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use super::step::{self, StepText, Usage};
 use super::{Converted, Recorded, listed, mentions};
 use crate::scenario::parse::ENTRIES_MAX;
 use crate::scenario::printable::quoted;
-use crate::secrets::redact;
+use crate::secrets::{is_secret_parameter_name, redact};
 
 /// Shortest secret value that is recognised under other names. Shorter ones occur there by chance.
 const SECRET_BYTES_MIN: usize = 8;
@@ -107,10 +107,11 @@ fn secret_values(requests: &[Recorded]) -> BTreeSet<String> {
     values
 }
 
-/// Returns true for a random segment with letters of both cases. UUIDs and hexadecimal numbers are mostly ids, and a
-/// variable for each would make the scenario unusable.
-fn is_token_and_no_id(segment: &str) -> bool {
-    looks_like_token(segment) && segment.contains(char::is_uppercase) && segment.contains(char::is_lowercase)
+/// Returns true for a value that looks random. A UUID can be a key too, so only the name of its field makes it an id.
+fn may_be_token(usage: &Usage<'_>) -> bool {
+    let is_id = !usage.is_segment && is_id_name(usage.name) && !is_secret_parameter_name(usage.name);
+    let is_one_word = usage.value.contains(char::is_alphabetic) && !usage.value.contains(char::is_whitespace);
+    !is_id && is_one_word && looks_like_token(usage.value)
 }
 
 /// Returns a note if the token of the login seems to be lost.
@@ -244,7 +245,7 @@ impl Writer<'_> {
 
     /// Returns the name of the variable for a value if that is secret.
     fn secret(&mut self, usage: &Usage<'_>) -> Option<String> {
-        let is_secret = usage.is_secret || (usage.is_segment && is_token_and_no_id(usage.value));
+        let is_secret = usage.is_secret || may_be_token(usage);
         if !is_secret && !self.secret_values.contains(usage.value) {
             return None;
         }
