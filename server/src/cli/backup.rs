@@ -48,7 +48,7 @@ pub(super) struct BackupArgs {
     #[arg(long)]
     traces: bool,
 
-    /// Replace an earlier backup in that file
+    /// Replace an earlier backup of this node in that file
     #[arg(long)]
     force: bool,
 

@@ -40,6 +40,8 @@ pub struct Manifest {
     pub format: u32,
     /// Version of Cleave that has made it.
     pub release: String,
+    /// Identifies the node, by a hash of its certificate authority. Absent in backups of earlier versions.
+    pub node: Option<String>,
     /// Moment that the backup shows.
     pub created_unix_ms: u64,
     #[serde(flatten)]
@@ -127,6 +129,7 @@ impl Manifest {
     /// Describes the files in these folders.
     pub(super) fn new(
         sources: &[Source<'_>],
+        node: String,
         created_unix_ms: u64,
         servers: Option<Vec<String>>,
         gaps: Vec<Gap>,
@@ -145,6 +148,7 @@ impl Manifest {
         Ok(Self {
             format,
             release: env!("CARGO_PKG_VERSION").to_owned(),
+            node: Some(node),
             created_unix_ms,
             content,
             servers,

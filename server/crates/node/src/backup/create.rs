@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use cleave_broker::queue::stored_moves;
 use cleave_common::clock::Clock;
 use cleave_common::document::Backup;
@@ -18,8 +18,8 @@ use cleave_sqlite::Snapshot;
 use super::archive::{self, Gap, Manifest};
 use super::{
     DATABASES, DATABASES_FOLDER, FOLDERS, OBJECTS, Progress, RESTORING, TRACE_DATABASES, TemporaryFolder,
-    create_private_folder, data_folders, document_names, gaps, is_plain_file, names_in, queue_moves,
-    sql_databases,
+    create_private_folder, data_folders, document_names, gaps, is_backed_up, is_plain_file, names_in,
+    queue_moves, sql_databases,
 };
 use crate::databases::refused_handlers;
 use crate::file_swap::{self, FolderLock, Unfinished};
@@ -28,21 +28,50 @@ use crate::handler_files::HandlerFiles;
 use crate::handlers::{LAST_GOOD_FOLDER, last_good_file};
 use crate::origin::Origin;
 
+/// The file that only a home node has, and that lasts as long as the node.
+const AUTHORITY: &str = "identity/authority.pem";
+
 /// Where a backup is written.
 #[derive(Debug)]
 pub enum Destination {
-    /// A file. One that exists is replaced, unless it is no backup or a more complete one. Temporary files are beside it.
+    /// A file. One that exists is replaced, if it is a backup of the same node and not more complete. Temporary files are
+    /// beside it.
     File(PathBuf),
     /// Standard output. Temporary files are in the data directory.
     Output,
 }
 
 impl Destination {
-    fn check_replaceable(&self, gaps: &[Gap], has_handlers: bool) -> Result<()> {
+    fn check_replaceable(&self, node: &str, gaps: &[Gap], has_handlers: bool) -> Result<()> {
         match self {
-            Self::File(path) => gaps::check_replaceable(path, gaps, has_handlers),
+            Self::File(path) => gaps::check_replaceable(path, node, gaps, has_handlers),
             Self::Output => Ok(()),
         }
+    }
+
+    /// Fails if the node would take the archive for a file of its own, or a handler could read it.
+    fn check_unused_by(&self, data: &Path) -> Result<()> {
+        let Self::File(path) = self else {
+            return Ok(());
+        };
+        // A folder that does not exist is reported when the archive is written.
+        let Ok(folder) = std::path::absolute(path)?.with_file_name("").canonicalize() else {
+            return Ok(());
+        };
+        let Ok(within) = folder.strip_prefix(data.canonicalize()?) else {
+            return Ok(());
+        };
+
+        let name = within.join(path.file_name().unwrap_or_default());
+        let name = name.to_string_lossy();
+        let is_archive = name.ends_with(".tar.gz") || name.ends_with(".tgz");
+        ensure!(
+            is_archive && !is_backed_up(name.split('/').next().unwrap_or_default()),
+            "`{}` is among the node's own files; write the backup outside of `{}`",
+            path.display(),
+            data.display()
+        );
+        Ok(())
     }
 }
 
@@ -57,7 +86,9 @@ pub fn create(
     progress: &mut dyn Progress,
 ) -> Result<Manifest> {
     check_directory(data)?;
-    destination.check_replaceable(&gaps::lost_stores(data), true)?;
+    let node = blake3::hash(&fs::read(data.join(AUTHORITY))?).to_string();
+    destination.check_unused_by(data)?;
+    destination.check_replaceable(&node, &gaps::lost_stores(data), true)?;
 
     let begun = ObjectSnapshot::begin(&data.join(OBJECTS));
     let (objects, pause) =
@@ -102,8 +133,8 @@ pub fn create(
     found.extend(gaps::lost_stores(data));
     gaps::forget_folders(&copies)?;
     let sources = [(copies.as_path(), ""), (objects, OBJECTS)];
-    let manifest = Manifest::new(&sources, created_unix_ms, servers(&copies)?, found)?;
-    destination.check_replaceable(&manifest.gaps, manifest.content.handlers > 0)?;
+    let manifest = Manifest::new(&sources, node.clone(), created_unix_ms, servers(&copies)?, found)?;
+    destination.check_replaceable(&node, &manifest.gaps, manifest.content.handlers > 0)?;
     progress.begin("writing the archive", manifest.content.bytes);
     let mut write = |output: &mut dyn Write| archive::write(output, &manifest, &sources, progress);
     match destination {
@@ -117,7 +148,7 @@ pub fn create(
 /// Fails unless this is the complete data directory of a home node.
 fn check_directory(data: &Path) -> Result<()> {
     let shown = data.display();
-    match File::open(data.join("identity/authority.pem")) {
+    match File::open(data.join(AUTHORITY)) {
         Ok(_) if data.join(RESTORING).exists() => bail!("`cleave restore` has not finished in `{shown}`"),
         Ok(_) => Ok(()),
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {

@@ -78,8 +78,8 @@ pub(super) fn forget_folders(copies: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Fails if there is a file that is no backup, or a backup that lacks less than one with these gaps.
-pub(super) fn check_replaceable(path: &Path, gaps: &[Gap], has_handlers: bool) -> Result<()> {
+/// Fails if there is a file that is no backup of this node, or one that lacks less than a backup with these gaps.
+pub(super) fn check_replaceable(path: &Path, node: &str, gaps: &[Gap], has_handlers: bool) -> Result<()> {
     let shown = path.display();
     let mut file = match File::open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -92,6 +92,12 @@ pub(super) fn check_replaceable(path: &Path, gaps: &[Gap], has_handlers: bool) -
     let Some(former) = archive::manifest(&mut file) else {
         bail!("`{shown}` is not a backup of Cleave, so it is not replaced; choose another name");
     };
+    if former.node.as_ref().is_some_and(|former| former != node) {
+        bail!(
+            "`{shown}` is the backup of another node, so it is not replaced; choose another name, or delete it"
+        );
+    }
+
     let is_new = |gap: &&Gap| {
         let is_left_out = !former.content.has_traces && TRACE_DATABASES.contains(&gap.name.as_str());
         !is_left_out && former.gaps.iter().all(|known| known.name != gap.name)

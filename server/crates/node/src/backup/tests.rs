@@ -316,6 +316,40 @@ fn backup_is_refused_while_a_queue_moves() {
 }
 
 #[test]
+fn backup_is_not_written_among_the_files_of_the_node() {
+    let harness = Harness::new();
+    let _entered = harness.runtime.enter();
+    std::os::unix::fs::symlink(harness.path("data"), harness.path("link")).unwrap();
+
+    for (name, is_written) in [
+        ("data/state.db", false),
+        ("data/queue.db-wal", false),
+        ("link/tokens.json", false),
+        ("data/handlers/b.wasm", false),
+        ("data/blobs/cart/b.tar.gz", false),
+        ("data/b.tar.gz", true),
+        ("state.db", true),
+    ] {
+        let file = Destination::File(harness.path(name));
+        let created = create(&harness.path("data"), &file, false, &mut Counter::default());
+        assert_eq!(created.is_ok(), is_written, "{name}: {created:?}");
+        assert_eq!(harness.path(name).exists(), is_written, "{name}");
+    }
+}
+
+#[test]
+fn backup_of_another_node_is_not_replaced() {
+    let harness = Harness::new();
+    harness.archive();
+    let second = harness.archive();
+
+    fs::write(harness.path("data/identity/authority.pem"), "other key").unwrap();
+    let refusal = harness.create(&mut Counter::default()).unwrap_err();
+    assert!(refusal.to_string().contains("another node"), "{refusal}");
+    assert_eq!(fs::read(harness.path("b.tgz")).unwrap(), second);
+}
+
+#[test]
 fn stopped_backup_leaves_no_files() {
     let harness = Harness::new();
     for step in [1, 4] {
