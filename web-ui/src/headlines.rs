@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cleave_protocol::api::edges::Edge;
-use cleave_protocol::api::handlers::{Caller, Handler, HandlerState};
+use cleave_protocol::api::handlers::{Handler, HandlerState};
 use cleave_protocol::api::nodes::{Node, NodeState};
 use cleave_protocol::api::placement::{Mode, PlacementStatus};
 use cleave_protocol::api::traces::TraceSummary;
@@ -128,6 +128,10 @@ fn health_issue(handler: &Handler, nodes: &[Node], edges: &[Edge]) -> Option<Hea
         .as_ref()
         .map_or_else(String::new, |failing| format!(" {}", failing.sentence));
     match &handler.state {
+        HandlerState::Down { .. } if handler.stopped => {
+            let text = "Its requests and calls fail, and its messages wait, until it is started.";
+            return make(format!("{name} is stopped"), "stopped", text.to_owned(), true);
+        }
         HandlerState::Down { reason } => {
             return make(
                 format!("{name} is down"),
@@ -169,17 +173,20 @@ fn health_issue(handler: &Handler, nodes: &[Node], edges: &[Edge]) -> Option<Hea
     )
 }
 
-/// Describes the imports without a provider and the effect on calls to them.
+/// Describes the imports without a provider and the effect on calls to them. A stopped provider is an issue itself.
 fn missing_imports(handler: &Handler) -> Option<String> {
-    let missing: Vec<&str> = handler
+    let imports = handler
         .missing
         .iter()
+        .filter(|missing| missing.stopped_provider.is_none());
+    let missing: Vec<&str> = imports
+        .clone()
         .map(|missing| missing.interface.as_str())
         .collect();
     if missing.is_empty() {
         return None;
     }
-    let calls = if handler.missing.iter().all(|missing| missing.queued) {
+    let calls = if imports.clone().all(|missing| missing.queued) {
         "Calls to it wait in a queue"
     } else {
         "Calls to it fail"
@@ -188,39 +195,6 @@ fn missing_imports(handler: &Handler) -> Option<String> {
         "No handler provides {}. {calls} until a component that exports it is in the handlers folder.",
         format::list(&missing)
     ))
-}
-
-/// Describes the effect of a deletion on the callers of a handler.
-pub fn deletion(callers: &[Caller]) -> String {
-    format!("Its file is deleted. {}", effect_on_callers(callers))
-}
-
-/// Describes the effect on the callers of a handler while it is stopped.
-pub fn stop(callers: &[Caller]) -> String {
-    effect_on_callers(callers)
-}
-
-fn effect_on_callers(callers: &[Caller]) -> String {
-    let callers_by = |queued: bool| {
-        let of_kind = callers.iter().filter(|caller| caller.queued == queued);
-        let names: BTreeSet<&str> = of_kind.map(|caller| caller.handler.as_str()).collect();
-        format::list(&Vec::from_iter(names))
-    };
-    if callers.is_empty() {
-        return "No other handler calls it.".to_owned();
-    }
-    let direct = callers_by(false);
-    let queued = callers_by(true);
-    let mut sentences = Vec::new();
-    if !direct.is_empty() {
-        sentences.push(format!("Calls from {direct} will fail."));
-    }
-    if !queued.is_empty() {
-        sentences.push(format!(
-            "Calls from {queued} will wait in a queue until it is back."
-        ));
-    }
-    sentences.join(" ")
 }
 
 /// Describes the placement or the progress of a change: `10 handlers on 11 nodes`, `Switching to “apart”: 7 of 10
@@ -319,6 +293,7 @@ pub(crate) mod tests {
             callers: Vec::new(),
             limits: Default::default(),
             grants: Default::default(),
+            dependents: Default::default(),
             uses_sqlite: false,
             nodes: Vec::new(),
             stats: HandlerStats::default(),
@@ -448,6 +423,7 @@ pub(crate) mod tests {
     #[test]
     fn missing_import_is_a_warning() {
         let missing = MissingImport {
+            stopped_provider: None,
             interface: InterfaceName::parse("shop:email/email").unwrap(),
             functions: vec!["send".into()],
             queued: true,
@@ -470,25 +446,31 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn deletion_names_each_caller_once() {
-        let caller = |name: &str, interface: &str, queued| Caller {
-            handler: HandlerName::parse(name).unwrap(),
-            interface: InterfaceName::parse(interface).unwrap(),
-            functions: Vec::new(),
-            queued,
-        };
-        assert_eq!(deletion(&[]), "Its file is deleted. No other handler calls it.");
-        let callers = [
-            caller("frontend", "shop:catalog/catalog", false),
-            caller("checkout", "shop:catalog/catalog", false),
-            caller("checkout", "shop:catalog/prices", false),
-            caller("email", "shop:catalog/letters", true),
-        ];
-        assert_eq!(
-            deletion(&callers),
-            "Its file is deleted. Calls from checkout and frontend will fail. Calls from email will wait in a queue \
-             until it is back."
+    fn stopped_handler_is_the_only_issue_of_its_callers() {
+        let mut payment = handler(
+            "payment",
+            HandlerState::Down {
+                reason: String::new(),
+            },
         );
+        payment.stopped = true;
+        let mut checkout = handler("checkout", HandlerState::Serving);
+        checkout.missing.push(MissingImport {
+            interface: InterfaceName::parse("shop:payment/payment").unwrap(),
+            functions: Vec::new(),
+            queued: false,
+            reason: String::new(),
+            stopped_provider: Some(payment.name.clone()),
+        });
+
+        let issues = health_issues(&[checkout, payment], &[], &[]);
+
+        let found = Vec::from_iter(
+            issues
+                .iter()
+                .map(|issue| (issue.title.as_str(), issue.label.as_str())),
+        );
+        assert_eq!(found, [("payment is stopped", "stopped")]);
     }
 
     #[test]

@@ -10,7 +10,7 @@ pub mod prediction;
 
 use std::collections::BTreeMap;
 
-use cleave_protocol::api::map::MapLayout;
+use cleave_protocol::api::map::{HandlerBox, MapLayout};
 use cleave_protocol::api::placement::{Mode, Placement, PlacementStatus};
 use cleave_protocol::{HandlerName, NodeName};
 
@@ -20,6 +20,32 @@ pub struct Move {
     pub handler: HandlerName,
     /// Handler on the target node. A built-in name, such as `home`, stands for the home node. `None` means a new node.
     pub target: Option<HandlerName>,
+}
+
+impl Move {
+    /// Returns the move to the node of another handler. The home node goes by its own name.
+    pub fn beside(handler: &HandlerName, other: &HandlerBox) -> Self {
+        if other.node == NodeName::home() {
+            return Self::to_home(handler);
+        }
+        Self {
+            handler: handler.clone(),
+            target: Some(other.name.clone()),
+        }
+    }
+
+    pub fn to_home(handler: &HandlerName) -> Self {
+        Self {
+            handler: handler.clone(),
+            target: HandlerName::parse(NodeName::home().as_str()).ok(),
+        }
+    }
+
+    pub fn is_to_home(&self) -> bool {
+        let is_home =
+            |target: &HandlerName| target.is_reserved() || target.as_str() == NodeName::home().as_str();
+        self.target.as_ref().is_some_and(is_home)
+    }
 }
 
 /// Node of each handler.
@@ -41,36 +67,32 @@ pub fn drop_target(layout: &MapLayout, handler: &HandlerName, (x, y): (f64, f64)
         x >= rect.x && x <= rect.x + rect.w && y >= rect.y && y <= rect.y + rect.h
     };
     let over = layout.nodes.iter().find(|node| inside(&node.rect));
-    let with = match over {
-        Some(node) if node.name == *own => return None,
+    match over {
+        Some(node) if node.name == *own => None,
         Some(node) => {
-            let mut others = layout.handlers.iter().filter(|other| other.node == node.name);
-            Some(others.next()?.name.clone())
+            let other = layout.handlers.iter().find(|other| other.node == node.name)?;
+            Some(Move::beside(handler, other))
         }
         None => {
             let is_alone = layout.handlers.iter().filter(|other| other.node == *own).count() == 1;
-            if is_alone && *own != NodeName::home() {
-                return None;
-            }
-            None
+            (!is_alone || *own == NodeName::home()).then(|| Move {
+                handler: handler.clone(),
+                target: None,
+            })
         }
-    };
-    Some(Move {
-        handler: handler.clone(),
-        target: with,
-    })
+    }
 }
 
 /// Returns the nodes after a move. Returns `None` if the move names an unknown handler.
 pub fn apply_move(places: &Places, change: &Move) -> Option<Places> {
     let mut after = places.clone();
     let target = match &change.target {
-        Some(other) if other.as_str() == NodeName::home().as_str() => NodeName::home(),
-        // Built-in handlers run on the home node.
-        Some(other) if other.is_reserved() => NodeName::home(),
+        Some(_) if change.is_to_home() => NodeName::home(),
         Some(other) => places.get(other)?.clone(),
         // Temporary name that no other node has. The server assigns the final one.
-        None => NodeName::parse(&format!("{}-alone", change.handler)).ok()?,
+        None => (1..=places.len() + 1)
+            .filter_map(|number| NodeName::parse(&format!("new-{number}")).ok())
+            .find(|name| places.values().all(|taken| taken != name))?,
     };
     *after.get_mut(&change.handler)? = target;
     Some(after)
@@ -107,7 +129,7 @@ pub fn to_placement(places: &Places, before: &Placement) -> Placement {
 /// Describes a move: `currency on its own`, `cart with frontend`.
 pub fn describe_move(change: &Move) -> String {
     match &change.target {
-        Some(other) if other.is_reserved() => format!("{} on the home node", change.handler),
+        Some(_) if change.is_to_home() => format!("{} on the home node", change.handler),
         Some(other) => format!("{} with {other}", change.handler),
         None => format!("{} on its own", change.handler),
     }
@@ -116,7 +138,7 @@ pub fn describe_move(change: &Move) -> String {
 #[cfg(test)]
 mod tests {
     use cleave_protocol::TransportChoice;
-    use cleave_protocol::api::map::{HandlerBox, NodeBox, Rect};
+    use cleave_protocol::api::map::{NodeBox, Rect};
 
     use super::*;
 
@@ -214,6 +236,21 @@ mod tests {
         assert_eq!(drop("ad", 250.0), Some(go("ad", Some("cart"))));
         assert_eq!(drop("ad", 500.0), Some(go("ad", None)));
         assert_eq!(drop("cart", 500.0), None, "it is alone already");
-        assert_eq!(drop("cart", 50.0), Some(go("cart", Some("frontend"))));
+        assert_eq!(drop("cart", 50.0), Some(go("cart", Some("home"))));
+        assert_eq!(
+            describe_move(&drop("cart", 50.0).unwrap()),
+            "cart on the home node"
+        );
+    }
+
+    #[test]
+    fn handler_gets_its_own_node_whatever_the_names_are() {
+        let longest = "a".repeat(cleave_protocol::name::NAME_BYTES_MAX);
+        let before = at(&[(&longest, "home"), ("ad", "new-1"), ("cart", "home")]);
+
+        let after = apply_move(&before, &go(&longest, None)).unwrap();
+
+        let groups = to_placement(&after, &Placement::default()).groups;
+        assert_eq!(groups, [[handler("ad")], [handler(&longest)]]);
     }
 }

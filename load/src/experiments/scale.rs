@@ -63,7 +63,8 @@ pub async fn run(options: &Options, plan: &ScalePlan, lease: &Lease) -> anyhow::
         );
     }
     let status = api.placement().await.context("read the placement")?;
-    let handlers = Vec::from_iter(status.handlers.keys().cloned());
+    let running = status.handlers.iter().filter(|(_, place)| !place.is_stopped());
+    let handlers = Vec::from_iter(running.map(|(name, _)| name.clone()));
     plan.check(&handlers)?;
 
     let sides = VARIANTS.map(|variant| plan.side(variant, &handlers, &status.desired));

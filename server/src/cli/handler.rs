@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
 use cleave_protocol::HandlerName;
+use cleave_protocol::api::dependents::Withdrawal;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::{Handler, HandlerAction};
 
@@ -65,12 +66,26 @@ pub(super) async fn run(command: &HandlerCommand) -> Result<(), Error> {
     };
     let client = selection.remote.client();
     let name = &selection.name;
+    let effects = match action {
+        HandlerAction::Stop => effects(&client, name, Withdrawal::Stop).await?,
+        HandlerAction::Start | HandlerAction::Restart => String::new(),
+    };
     client.fetch(&endpoints::control_handler(name, action)).await?;
     if selection.remote.json {
         let detail = client.fetch(&endpoints::HANDLER.at(name)).await?;
         return print_json(&detail.handler);
     }
-    print(&format!("{name} {done}\n"))
+    print(&format!("{name} {done}\n{effects}"))
+}
+
+/// Says what a stop or a removal affects, with a line for each kind of thing.
+async fn effects(client: &Client, name: &HandlerName, withdrawal: Withdrawal) -> Result<String, Error> {
+    let handlers = client.fetch(&endpoints::HANDLERS).await?.items;
+    let sentences = withdrawal.effects(name, &handlers);
+    Ok(sentences
+        .iter()
+        .map(|sentence| format!("  {sentence}\n"))
+        .collect())
 }
 
 async fn show(Selection { name, remote }: &Selection) -> Result<(), Error> {
@@ -94,8 +109,10 @@ async fn remove(Selection { name, remote }: &Selection, force: bool) -> Result<(
             list(callers(&handler))
         ));
     }
+
+    let effects = effects(&client, name, Withdrawal::Deletion).await?;
     client.fetch(&endpoints::DELETE_HANDLER.at(name)).await?;
-    remote.print_done(&format!("{name} removed\n"))
+    remote.print_done(&format!("{name} removed\n{effects}"))
 }
 
 /// Fails for a name in a filter that is neither a handler nor a name of the platform.

@@ -28,15 +28,13 @@ impl Deployment {
         let status = client.fetch(&endpoints::PLACEMENT).await?;
         let handlers = client.fetch(&endpoints::HANDLERS).await?;
 
-        // The node keeps the place of a removed handler, in case that it comes back.
-        let exists = |name: &HandlerName| handlers.items.iter().any(|handler| handler.name == *name);
+        // The placement of the configuration can name handlers that are not deployed.
+        let exists = |name: &&HandlerName| handlers.items.iter().any(|handler| handler.name == **name);
         let mut placement = status.desired.clone();
-        placement.edges.retain(|edge, _| exists(&edge.caller));
-        placement.groups.iter_mut().for_each(|group| group.retain(exists));
-        placement.groups.retain(|group| !group.is_empty());
-        if placement.mode == Mode::Groups && placement.groups.is_empty() {
-            placement.mode = Mode::Together;
-        }
+        let callers = placement.edges.keys().map(|edge| &edge.caller);
+        let named = placement.groups.iter().flatten().chain(callers);
+        let absent = named.filter(|name| !exists(name)).cloned().collect();
+        placement.remove_handlers(&absent);
 
         Ok(Self {
             placement,

@@ -170,6 +170,7 @@ impl FakeHome {
             callers: Vec::new(),
             limits: Limits::default(),
             grants: Default::default(),
+            dependents: Default::default(),
             uses_sqlite: false,
             nodes: vec![NodeName::home()],
             stats: Default::default(),

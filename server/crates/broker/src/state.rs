@@ -139,6 +139,25 @@ impl StateStore {
         self.write(caller, EntryKey { bucket, key }, kind).await
     }
 
+    /// Deletes all entries of a bucket.
+    pub async fn clear(&self, handler: &HandlerName, bucket: &str) -> Result<(), Error> {
+        let caller = Caller {
+            handler,
+            transaction: None,
+        };
+        let mut after = Some(String::new());
+        while let Some(last) = after {
+            let page = self.list_keys(handler, bucket, &last).await?;
+            for key in page.keys {
+                let bucket = bucket.to_owned();
+                self.write(caller, EntryKey { bucket, key }, WriteKind::Delete)
+                    .await?;
+            }
+            after = page.cursor;
+        }
+        Ok(())
+    }
+
     async fn read(&self, caller: Caller<'_>, entry: EntryKey) -> Result<Option<Entry>, Error> {
         check_name("key", &entry.key)?;
         match caller.transaction {

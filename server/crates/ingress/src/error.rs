@@ -86,6 +86,7 @@ failures! {
     not_implemented: NOT_IMPLEMENTED, "invalid", "Not implemented";
     bad_gateway: BAD_GATEWAY, "bad-answer", "Invalid response from the handler";
     unavailable: SERVICE_UNAVAILABLE, "not-ready", "Not ready";
+    handler_stopped: SERVICE_UNAVAILABLE, "stopped", "The handler is stopped";
     guard_unavailable: SERVICE_UNAVAILABLE, "guard-unavailable", "The request cannot be checked";
 }
 
@@ -110,6 +111,10 @@ impl Failure {
 
     /// Converts the error of a call.
     pub fn from_call_error(error: &CallError) -> Self {
+        if error.is_stopped() {
+            return Self::handler_stopped(&error.message);
+        }
+
         let (status, title) = match error.code {
             ErrorCode::NotFound => (StatusCode::NOT_FOUND, "No handler for this address"),
             ErrorCode::Invalid => (StatusCode::BAD_REQUEST, "Invalid arguments"),

@@ -90,7 +90,7 @@ pub(super) async fn respond(
     let began = Instant::now();
     let (parts, body) = request.into_parts();
     let request = Request::from_parts(parts, ());
-    let span = RequestSpan::begin(context, &request, began);
+    let mut span = RequestSpan::begin(context, &request, began);
     let (trace, propagated) = (span.trace, span.propagated());
     let is_head = *request.method() == Method::HEAD;
     let exchange = Exchange {
@@ -121,6 +121,7 @@ pub(super) async fn respond(
         RequestOutcome::Redirected(to) => (redirect(StatusCode::PERMANENT_REDIRECT, &to), None),
         RequestOutcome::Trace(id) => (redirect_to_trace(context, is_owner(&request), id), None),
         RequestOutcome::Failed(failure, error) => {
+            span.is_stopped = error.as_ref().is_some_and(CallError::is_stopped);
             let stack = error.as_ref().and_then(CallError::stack);
             let response = error_response(context, &request, &failure, stack, trace);
             (response, Some(failed_status(&failure, error)))

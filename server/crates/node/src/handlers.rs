@@ -17,6 +17,7 @@ mod loading;
 mod migration;
 mod parts;
 pub(crate) mod public;
+mod removal;
 mod section;
 mod start;
 mod stop;
@@ -61,6 +62,7 @@ use loading::{Loading, READS_MAX};
 use migration::MigrationState;
 use parts::{InnerImport, InnerPart};
 use public::PublicInterfaces;
+use removal::Removals;
 use section::Section;
 pub(crate) use section::SectionReader;
 use start::{ChangedFile, Phase};
@@ -204,6 +206,7 @@ struct HandlerTable {
     /// The composed files that run as their parts.
     files: Vec<cleave_protocol::parts::FileRoute>,
     incumbents: Incumbents,
+    removals: Removals,
     phase: Phase,
     /// The files that wait for the check at the start.
     changed_files: BTreeMap<HandlerName, ChangedFile>,

@@ -15,6 +15,7 @@ mod given_files;
 mod initial_scan;
 mod inventory;
 mod listeners;
+mod removal;
 mod side;
 mod sides;
 pub(crate) mod up;

@@ -286,7 +286,10 @@ impl LocalNode {
             if routes.generation != generation {
                 return;
             }
-            local_node.unload_unassigned(&served_by(&routes, &local_node.node));
+            if local_node.unload_unassigned(&served_by(&routes, &local_node.node)) {
+                // The allocator would keep what their instances and their code have used.
+                let _ = tokio::task::spawn_blocking(|| cleave_os::system().release_memory()).await;
+            }
             // `UNLOAD_GRACE` has passed already.
             let rest = ACCESS_GRACE.saturating_sub(UNLOAD_GRACE);
             if token
@@ -299,15 +302,18 @@ impl LocalNode {
         });
     }
 
-    /// Unloads handlers that neither `assigned` nor the routes in preparation contain.
-    fn unload_unassigned(&self, assigned: &[HandlerName]) {
+    /// Unloads handlers that neither `assigned` nor the routes in preparation contain. Returns true if there were any.
+    fn unload_unassigned(&self, assigned: &[HandlerName]) -> bool {
         let prepared = self.assigned.lock();
+        let mut has_unloaded = false;
         for (name, ..) in self.runtime.deployed() {
             if !assigned.contains(&name) && !prepared.contains(&name) {
                 self.runtime.undeploy(&name);
+                has_unloaded = true;
             }
         }
         self.publish_exports();
+        has_unloaded
     }
 
     /// Sends the list of functions on this node to the peers.

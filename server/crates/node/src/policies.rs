@@ -81,6 +81,7 @@ impl HomePolicies {
         Policies {
             canaries: Vec::new(),
             ingress_routes: Vec::new(),
+            stopped: Vec::new(),
             ingress_timeout_ms: self.config.ingress.timeout.as_millis() as u64,
             defaults: if is_enabled { defaults } else { DefaultPolicies::OFF },
             edges: if is_enabled { resolved.edges } else { Vec::new() },

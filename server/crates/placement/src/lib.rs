@@ -19,7 +19,7 @@ pub mod plan;
 pub mod reconciler;
 pub mod routes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cleave_protocol::api::placement::{Accepted, Mode, Placement, PlacementStatus};
@@ -54,6 +54,8 @@ pub enum Error {
 pub(crate) struct DesiredState {
     generation: u64,
     placement: Placement,
+    /// `None` once another placement was requested.
+    configured: Option<ConfiguredPlacement>,
     /// The side of an experiment to which the nodes belong. The home node runs none of its handlers.
     side: Option<SideId>,
     inventory: Arc<Inventory>,
@@ -64,13 +66,39 @@ pub(crate) struct DesiredState {
     restarts: BTreeMap<NodeName, u64>,
 }
 
+/// The placement of the start. It is configuration, so a handler that is removed and deployed again returns to its place.
+#[derive(Debug, Clone, PartialEq)]
+struct ConfiguredPlacement {
+    placement: Placement,
+    removed: BTreeSet<HandlerName>,
+}
+
 impl DesiredState {
+    /// Replaces the handlers, and takes the removed ones out of the placement.
+    fn replace_handlers(&mut self, inventory: Inventory, removed: &BTreeSet<HandlerName>) {
+        let mut removed = removed;
+        if let Some(configured) = &mut self.configured {
+            configured.removed.extend(removed.iter().cloned());
+            for member in inventory.known_members() {
+                configured.removed.remove(&member.name);
+            }
+            // An edge keeps its interface when its callee is gone.
+            configured.placement.resolve_edges(&inventory.edges);
+            self.placement = configured.placement.clone();
+            removed = &configured.removed;
+        }
+
+        self.placement.remove_handlers(removed);
+        self.placement.resolve_edges(&inventory.edges);
+        self.inventory = Arc::new(inventory);
+    }
+
     /// Returns the handlers as input for planning.
     fn members(&self) -> Vec<Member> {
         self.machines.restrict(self.inventory.members())
     }
 
-    /// Returns all handlers that a placement can name, also stopped ones, and removed ones that the present one still has.
+    /// Returns all handlers that a placement can name, also stopped ones, and those that the present one awaits.
     fn known_members(&self) -> Vec<Member> {
         let mut members = self.inventory.known_members();
         let groups = self
@@ -99,6 +127,7 @@ impl DesiredState {
 
         self.balance_count += 1;
         self.placement = placement;
+        self.configured = None;
         Ok(())
     }
 }
@@ -134,6 +163,10 @@ impl PlacementController {
     pub fn channel(file: Placement, start: Placement, inventory: Inventory) -> (Self, ReconcilerInput) {
         let desired = DesiredState {
             generation: 1,
+            configured: Some(ConfiguredPlacement {
+                placement: start.clone(),
+                removed: BTreeSet::new(),
+            }),
             placement: start,
             side: None,
             inventory: Arc::new(inventory),
@@ -219,6 +252,7 @@ impl PlacementController {
             let children_max = desired.machines.children_max();
             plan::plan_scaled(&placement, replicas, &desired.known_members(), children_max)?;
             desired.placement = placement;
+            desired.configured = None;
             Ok(())
         })
     }
@@ -301,12 +335,16 @@ impl PlacementController {
     /// Replaces the list of deployed handlers. Unchanged handlers are not affected. A new version of a handler is
     /// announced with the next routes.
     pub fn set_inventory(&self, inventory: Inventory) {
+        self.set_inventory_without(inventory, &BTreeSet::new());
+    }
+
+    /// Like [`Self::set_inventory`]. The `removed` handlers lose their groups, replicas and settings of edges.
+    pub fn set_inventory_without(&self, inventory: Inventory, removed: &BTreeSet<HandlerName>) {
         self.desired.send_if_modified(|desired| {
-            if *desired.inventory == inventory {
+            if *desired.inventory == inventory && removed.is_empty() {
                 return false;
             }
-            desired.placement.resolve_edges(&inventory.edges);
-            desired.inventory = Arc::new(inventory);
+            desired.replace_handlers(inventory, removed);
             true
         });
     }
@@ -335,7 +373,12 @@ impl PlacementController {
             status.settled = false;
             status.error = None;
         }
-        let is_seen = |name| status.handlers.contains_key(name);
+        if status.desired != desired.placement {
+            // A handler was removed, or has returned.
+            status.desired = desired.placement.clone();
+            status.settled = false;
+        }
+        let is_seen = |name| status.handlers.get(name).is_some_and(|place| !place.is_stopped());
         if !desired
             .inventory
             .handlers
@@ -354,7 +397,7 @@ impl PlacementController {
         let desired = self.desired.borrow();
         let is_placed = |handler: &DeployedHandler| {
             let place = status.handlers.get(&handler.name);
-            place.is_some_and(|place| place.state != "starting")
+            place.is_some_and(|place| place.state != "starting" && !place.is_stopped())
         };
         status.actual_generation > 0 && desired.inventory.handlers.iter().all(is_placed)
     }

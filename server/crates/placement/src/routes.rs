@@ -22,7 +22,7 @@ pub struct Inventory {
     pub handlers: Vec<DeployedHandler>,
     /// Composed files that run as their parts.
     pub files: Vec<FileRoute>,
-    /// Handlers that the user stopped. A placement can name them.
+    /// Handlers that the user stopped. They keep their places.
     pub stopped: Vec<HandlerName>,
     /// Providers of each interface.
     pub interfaces: Vec<InterfaceRoute>,
@@ -157,7 +157,10 @@ pub fn build_routes(
         edge_transports: edge_transports(placement, inventory),
         permissions: permissions(inventory),
         services: inventory.services.clone(),
-        policies: WithNames(inventory.policies.clone()),
+        policies: WithNames(Policies {
+            stopped: inventory.stopped.clone(),
+            ..inventory.policies.clone()
+        }),
     }
 }
 

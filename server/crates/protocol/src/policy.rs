@@ -26,6 +26,9 @@ pub struct Policies {
     /// The routes of the ingress that match every host, in their order, for requests of handlers to their own application.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ingress_routes: Vec<IngressRoute>,
+    /// Handlers that a user has stopped. Calls to them are refused with that reason.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stopped: Vec<HandlerName>,
 }
 
 /// The built-in resilience policies, which need no settings.

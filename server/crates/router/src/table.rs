@@ -126,6 +126,8 @@ pub struct RouteTable {
     version: AtomicU64,
     placement: Arc<str>,
     handlers: FxHashMap<HandlerName, ServedHandler>,
+    /// Handlers that a user has stopped.
+    stopped: FxHashSet<HandlerName>,
     /// Stands for a part that only a former version of its file has.
     former_part: ServedHandler,
     pub(super) processes: Arc<Processes>,
@@ -161,6 +163,7 @@ impl RouteTable {
             default_policies: routes.policies.0.defaults,
             ingress_timeout: Duration::from_millis(routes.policies.0.ingress_timeout_ms),
             ingress_routes: routes.policies.0.ingress_routes.clone(),
+            stopped: routes.policies.0.stopped.iter().cloned().collect(),
             ..Self::default()
         };
         table.add_handlers(routes, node);
@@ -429,6 +432,7 @@ impl RouteTable {
     pub(super) fn resolve<'t>(&'t self, call: &'t Call) -> Result<Resolved<'t>, CallError> {
         let interface = &call.function.interface;
         if let Some(name) = call.handler.as_ref().filter(|_| call.part.is_none()) {
+            self.check_is_not_stopped(name)?;
             let (handler, served) = self.handlers.get_key_value(name).ok_or_else(|| {
                 let message = format!("handler `{name}` is not running; see `cleave handler ls`");
                 CallError::new(ErrorCode::NotFound, message)
@@ -445,6 +449,7 @@ impl RouteTable {
             });
         }
         if let Some(part) = &call.handler {
+            self.check_is_not_stopped(part)?;
             let served = self.handlers.get(part).unwrap_or(&self.former_part);
             return Ok(self.resolve_callee(call, part, served));
         }
@@ -452,14 +457,23 @@ impl RouteTable {
             let message = format!("no handler provides `{interface}`; add a component that exports it");
             CallError::new(ErrorCode::NotFound, message)
         })?;
+        self.check_is_not_stopped(callee)?;
         let served = self.handlers.get(callee).ok_or_else(|| {
             if self.providers(interface).contains(callee) {
                 return node_down_error(callee);
             }
-            // The provider of an edge stays its only one while it is stopped.
+            // The provider of an edge stays its only one while it is loading or rejected.
             handler_down_error(callee)
         })?;
         Ok(self.resolve_callee(call, callee, served))
+    }
+
+    fn check_is_not_stopped(&self, callee: &HandlerName) -> Result<(), CallError> {
+        if self.stopped.contains(callee) {
+            let message = format!("`{callee}` is stopped; run `cleave handler start {callee}`");
+            return Err(CallError::stopped(message));
+        }
+        Ok(())
     }
 
     fn resolve_callee<'t>(

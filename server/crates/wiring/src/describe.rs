@@ -80,6 +80,7 @@ pub fn missing(
             functions: missing.functions.clone(),
             queued: is_queued(&missing.interface),
             reason: missing.reason.clone(),
+            stopped_provider: missing.stopped_provider.clone(),
         });
     missing.collect()
 }
@@ -93,5 +94,11 @@ pub fn describe_missing(missing: &MissingImport) -> String {
         format!("its calls of {}", functions.join(", "))
     };
     let outcome = if missing.queued { "wait in their queue" } else { "fail with `not-found`" };
-    format!("{}; {calls} {outcome} until one does", missing.reason)
+    match &missing.stopped_provider {
+        Some(provider) => format!(
+            "{}, so {calls} {outcome}; run `cleave handler start {provider}`",
+            missing.reason
+        ),
+        None => format!("{}; {calls} {outcome} until one does", missing.reason),
+    }
 }

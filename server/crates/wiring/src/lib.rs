@@ -65,6 +65,8 @@ pub struct Missing {
     pub functions: Vec<String>,
     /// The reason, as a text for the user.
     pub reason: String,
+    /// The provider, if the reason is that it is stopped.
+    pub stopped_provider: Option<HandlerName>,
 }
 
 /// Resolves every import.
@@ -99,6 +101,10 @@ pub fn resolve(artifacts: &Artifacts, wiring: &Wiring) -> Resolution {
             left_out.chain(composition_warnings(artifact)).collect(),
         );
         for import in handler_imports(artifact) {
+            if let Some(provider) = providers.stopped(name, import) {
+                resolution.add_stopped_import(name, import, provider);
+                continue;
+            }
             if import.alternative.is_some() && providers.candidates(name, import).is_empty() {
                 resolution.unsupported.insert((name.clone(), import.name.clone()));
                 continue;
@@ -120,6 +126,26 @@ pub fn resolve(artifacts: &Artifacts, wiring: &Wiring) -> Resolution {
 }
 
 impl Resolution {
+    /// Records an import whose provider is stopped. The routes name it, so that calls fail with that reason.
+    fn add_stopped_import(
+        &mut self,
+        importer: &HandlerName,
+        import: &ImportedInterface,
+        provider: &HandlerName,
+    ) {
+        self.edge_providers.push(EdgeProvider {
+            caller: importer.clone(),
+            interface: import.name.clone(),
+            provider: provider.clone(),
+        });
+        self.missing.entry(importer.clone()).or_default().push(Missing {
+            interface: import.name.clone(),
+            functions: function_names(import),
+            reason: format!("`{provider}` is stopped"),
+            stopped_provider: Some(provider.clone()),
+        });
+    }
+
     /// Records the provider of an import and the functions that are missing.
     fn add_import(
         &mut self,
@@ -165,11 +191,7 @@ impl Resolution {
         let missing = match best {
             None => Missing {
                 interface: import.name.clone(),
-                functions: import
-                    .functions
-                    .iter()
-                    .map(|f| f.path.function.to_string())
-                    .collect(),
+                functions: function_names(import),
                 reason: match candidates.first() {
                     Some(chosen) => format!(
                         "no handler serves `{}`, because its provider `{chosen}` is not in service",
@@ -177,6 +199,7 @@ impl Resolution {
                     ),
                     None => format!("no handler serves `{}`", import.name),
                 },
+                stopped_provider: None,
             },
             Some((_, mismatches)) if mismatches.is_empty() => return,
             Some((_, mismatches)) => Missing {
@@ -190,6 +213,7 @@ impl Resolution {
                     .map(|mismatch| mismatch.reason.as_str())
                     .collect::<Vec<_>>()
                     .join("; "),
+                stopped_provider: None,
             },
         };
         self.missing.entry(importer.clone()).or_default().push(missing);
@@ -239,6 +263,13 @@ impl Resolution {
 fn handler_imports(artifact: &Artifact) -> impl Iterator<Item = &ImportedInterface> {
     let imports = artifact.imports.iter();
     imports.filter(|import| import.kind == ImportKind::Handler)
+}
+
+fn function_names(import: &ImportedInterface) -> Vec<String> {
+    let functions = import.functions.iter();
+    functions
+        .map(|function| function.path.function.to_string())
+        .collect()
 }
 
 fn edge(importer: &HandlerName, import: &InterfaceName) -> EdgeName {
@@ -321,6 +352,33 @@ impl<'w> Providers<'w> {
             Some(provider) => vec![provider],
             None => exporters,
         }
+    }
+
+    /// Returns the stopped handler that would get the calls of an import, if no other one gets them meanwhile.
+    fn stopped(&self, importer: &HandlerName, import: &ImportedInterface) -> Option<&HandlerName> {
+        let Wiring {
+            stopped,
+            parts,
+            incumbents,
+            ..
+        } = self.wiring;
+        let candidates = self.candidates(importer, import);
+        if let Some(first) = candidates.first() {
+            let has_substitute = candidates.iter().any(|name| self.artifacts.contains_key(*name));
+            return Some(*first).filter(|first| stopped.contains_key(*first) && !has_substitute);
+        }
+
+        let exporters = stopped.iter().filter(|(name, exports)| {
+            !parts.contains_key(*name)
+                && parts.get(importer) != Some(*name)
+                && exports
+                    .iter()
+                    .any(|export| export.semver_range() == import.name.semver_range())
+        });
+        let incumbent = incumbents.of_edge(importer, &import.name);
+        exporters
+            .map(|(name, _)| name)
+            .min_by_key(|name| Some(*name) != incumbent)
     }
 
     /// Returns the incumbent of an edge, or the configured provider that replaces it.

@@ -19,6 +19,8 @@ pub struct Wiring {
     pub incumbents: Incumbents,
     /// The handlers that have a file and do not serve: they are stopped, loading or rejected.
     pub absent: BTreeSet<HandlerName>,
+    /// Those of them that are stopped, with the interfaces that they export.
+    pub stopped: BTreeMap<HandlerName, Vec<InterfaceName>>,
 }
 
 impl Wiring {

@@ -115,7 +115,7 @@ pub(super) async fn upload(page: &mut Page) {
         .await;
     page.click("[data-action='delete']").await;
     let warning = page.text(".confirm").await;
-    assert!(warning.contains("No other handler calls it."), "{warning}");
+    assert!(warning.contains("/~hello/"), "{warning}");
     page.click("[data-action='delete-really']").await;
     page.wait_for("main[data-page='handlers']").await;
     page.wait_until(

@@ -48,6 +48,7 @@ fn event_label(what: EventKind) -> (&'static str, &'static str) {
         EventKind::HandlerServes => ("state ok", "version"),
         EventKind::HandlerRefused => ("state bad", "refused"),
         EventKind::HandlerGone => ("state warn", "gone"),
+        EventKind::HandlerStopped => ("state warn", "stopped"),
         EventKind::Placed => ("state ok", "placed"),
         EventKind::PlacementFailed => ("state bad", "placement failed"),
         EventKind::FaultStarted => ("state warn", "fault injected"),

@@ -23,17 +23,24 @@ use self::canary::Canaries;
 use super::handlers::{compile_time, instances};
 use crate::activity::Subject;
 use crate::app::components::activity::activity;
-use crate::app::components::{async_state, badges, confirm, event_log, next_steps, prose};
+use crate::app::components::{async_state, badges, event_log, next_steps, prose};
 use crate::app::files::files;
 use crate::app::live::{FetchState, fetch_into, fetch_items_into, follow, live};
-use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
-use crate::app::{api, shell};
+use crate::app::shell;
 use crate::route::Route;
 use crate::{deployment, format, headlines};
 
 /// The handler with its contract. It is fetched again for each version and placement.
 type Detail = RwSignal<FetchState<HandlerDetail>>;
+
+/// What the page has seen of its handler.
+#[derive(Clone, Copy, PartialEq)]
+enum Presence {
+    Unknown,
+    Deployed,
+    Deleted,
+}
 
 pub fn page(name: HandlerName) -> AnyView {
     shell::set_title(name.as_str());
@@ -55,14 +62,19 @@ pub fn page(name: HandlerName) -> AnyView {
             )
         })
     });
-    Effect::new(move |was_deployed: Option<bool>| {
+    // Before the first list, and on the page of a name that never existed, the request says what is the case.
+    let presence = Memo::new(move |before: Option<&Presence>| match before {
+        _ if version.is_some() => Presence::Deployed,
+        Some(Presence::Deployed | Presence::Deleted) if live.handlers.is_some() => Presence::Deleted,
+        before => before.copied().unwrap_or(Presence::Unknown),
+    });
+    let is_deleted = Memo::new(move |_| presence.get() == Presence::Deleted);
+    Effect::new(move |_| {
         live.reconnects.track();
-        let is_deployed = version.is_some();
-        // The page of a deleted handler keeps its content.
-        if is_deployed || was_deployed != Some(true) {
+        follow(version);
+        if !is_deleted.get() {
             read();
         }
-        is_deployed
     });
     let traces = Route::Traces(TraceQuery {
         handler: Some(name.clone()),
@@ -75,37 +87,44 @@ pub fn page(name: HandlerName) -> AnyView {
     let own = name.clone();
     let is_file = Memo::new(move |_| live.handler(&own, |handler| handler.part_of.is_none()) != Some(false));
     let deleted = name.clone();
-    let remove = move || is_file.get().then(|| delete_button(&deleted));
+    let can_delete = Memo::new(move |_| is_file.get() && version.is_some());
+    let remove = move || can_delete.get().then(|| control::delete(&deleted));
     let newer = name.clone();
     let upload = move || is_file.get().then(|| files().card(Some(newer.clone())));
     let shown = name.clone();
     let about = move || live.handler(&name, subtitle);
+    let content = move || {
+        if is_deleted.get() {
+            return deleted_face();
+        }
+        let shown = shown.clone();
+        async_state::single(detail, read, move || body(detail, &shown))
+    };
     view! {
         {badges::page_header(title, about, view! { <div class="buttons"><a class="btn small" href=traces>"Traces"</a>{control}{remove}</div> })}
         {upload}
-        {async_state::single(detail, read, move || body(detail, &shown))}
+        {content}
     }
     .into_any()
 }
 
-/// Returns the button that deletes the handler. Its confirmation names the callers.
-fn delete_button(name: &HandlerName) -> AnyView {
-    let live = live();
-    let go = navigation();
-    let called = name.clone();
-    let path = endpoints::DELETE_HANDLER.at(name);
-    let warning = move || {
-        let callers = untrack(|| live.handler(&called, |handler| handler.callers.clone()));
-        headlines::deletion(&callers.unwrap_or_default())
-    };
-    confirm::button("Delete", "delete", warning, move |error| {
-        api::submit(path.clone(), (), error, move |_| go.go(&Route::Handlers));
-    })
+/// Replaces the page of a handler that was deleted while it was shown.
+fn deleted_face() -> AnyView {
+    view! {
+        <div class="face" data-face="gone" role="status">
+            <h2>"This handler was deleted"</h2>
+            <p class="soft">"Its traces and log lines stay. This page returns if it is deployed again."</p>
+            <p><a class="btn small" href=Route::Handlers.path()>"All handlers"</a></p>
+        </div>
+    }
+    .into_any()
 }
 
 fn subtitle(handler: &Handler) -> String {
     let nodes: Vec<&str> = handler.nodes.iter().map(|node| node.as_str()).collect();
-    let place = if nodes.is_empty() {
+    let place = if handler.stopped {
+        "stopped".to_owned()
+    } else if nodes.is_empty() {
         "not running".to_owned()
     } else {
         format!("on {}", format::list(&nodes))
@@ -159,7 +178,7 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
     .into_any()
 }
 
-/// Returns the versions that were deployed or removed since startup.
+/// Returns the events of the handler since startup.
 fn history(detail: Detail, shown: canary::Shown, name: &HandlerName) -> AnyView {
     let entries: RwSignal<FetchState<Vec<LifecycleEvent>>> = RwSignal::new(FetchState::Loading);
     // A part has the versions of its file.
@@ -177,11 +196,18 @@ fn history(detail: Detail, shown: canary::Shown, name: &HandlerName) -> AnyView 
         follow(step);
         read();
     });
-    let empty = || async_state::empty("No versions yet", "New and removed versions are listed here.", "");
+    let empty = || {
+        async_state::empty(
+            "No events yet",
+            "Deployments, stops and faults are listed here.",
+            "",
+        )
+    };
     view! {
-        <section class="card" aria-label="Versions">
-            <h2>"Versions since startup"</h2>
+        <section class="card" aria-label="Events">
+            <h2>"Events since startup"</h2>
             {async_state::list(entries, read, empty, move || event_log::entries(entries))}
+            <p class="small soft">"Cleave keeps no earlier files. To go back to a version, deploy its file again."</p>
         </section>
     }
     .into_any()

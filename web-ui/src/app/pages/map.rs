@@ -228,7 +228,10 @@ impl MapState {
                 .map_items(|handler| (handler.name.clone(), handler.nodes.clone()));
             let placed = live.placement.map(|placement| {
                 let handlers = placement.handlers.iter();
-                Vec::from_iter(handlers.map(|(name, place)| (name.clone(), place.node.clone())))
+                Vec::from_iter(
+                    handlers
+                        .map(|(name, place)| (name.clone(), place.node.clone(), place.desired_node.clone())),
+                )
             });
             // The first call of an import changes nothing, because its line exists already.
             let mut pairs = self.imports.get();

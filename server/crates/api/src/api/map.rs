@@ -142,10 +142,10 @@ fn placed_handlers(context: &Context, query: &MapQuery, handlers: &[Handler]) ->
         .map(|handler| {
             let placed = match &past {
                 Some(past) => past.handlers.get(&handler.name).cloned(),
-                None => now
-                    .handlers
-                    .get(&handler.name)
-                    .and_then(|place| place.node.clone()),
+                None => now.handlers.get(&handler.name).and_then(|place| {
+                    let kept = place.is_stopped().then(|| place.desired_node.clone());
+                    place.node.clone().or(kept)
+                }),
             };
             let node = placed.or_else(|| handler.nodes.first().cloned());
             PlacedHandler {

@@ -10,7 +10,7 @@ use cleave_protocol::http_call::TRACE_RECORDED;
 use cleave_protocol::readable::decode_letters;
 use cleave_protocol::span::Value;
 use cleave_protocol::url::without_tokens;
-use cleave_protocol::{ErrorCode, HandlerName, Span, SpanKind, SpanStatus, TraceContext};
+use cleave_protocol::{ErrorCode, HandlerName, Outcome, Span, SpanKind, SpanStatus, TraceContext};
 use http::{HeaderName, HeaderValue, Request, Response};
 
 use super::functions::Protocol;
@@ -35,6 +35,8 @@ pub(super) struct RequestSpan<'r> {
     inbound: Option<TraceContext>,
     /// The parent of the request's calls.
     pub(super) trace: TraceContext,
+    /// True if the request was refused because its handler is stopped.
+    pub(super) is_stopped: bool,
     span: Option<OpenSpan>,
     has_ended: bool,
 }
@@ -51,6 +53,7 @@ impl<'r> RequestSpan<'r> {
             began,
             inbound,
             trace: context.sampler.sample(inbound),
+            is_stopped: false,
             span: None,
             has_ended: false,
         };
@@ -84,6 +87,9 @@ impl<'r> RequestSpan<'r> {
             .attributes
             .push((fields::HTTP_RESPONSE_STATUS_CODE.into(), code));
         record.status = status;
+        if self.is_stopped {
+            record.set_outcome(Outcome::Stopped);
+        }
         self.add_route(record);
 
         response

@@ -238,6 +238,15 @@ impl IngressRoutes {
         paths.chain([format!("/~{handler}/")]).find(leads_there)
     }
 
+    /// Returns the routes that lead to a web handler, with `/` and `/~NAME/`.
+    pub fn routes_to(&self, handler: &HandlerName) -> Vec<String> {
+        let root = (*self.root.read() == *handler).then(|| ROOT_ROUTE.to_owned());
+        let own = self.routes.iter().filter(|(_, name)| name == handler);
+        let by_name = (!self.private.contains(handler)).then(|| format!("/~{handler}/"));
+        let patterns = own.map(|(pattern, _)| pattern.to_string());
+        root.into_iter().chain(patterns).chain(by_name).collect()
+    }
+
     /// Returns the handlers to which a path leads under any host name.
     pub fn handlers_of(&self, path: &str) -> BTreeSet<HandlerName> {
         let hosts = self

@@ -1,10 +1,9 @@
 //! The labs: which component is deployed under which names, and the configuration of the participants.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::io::ErrorKind;
 use std::path::Path;
 
-use anyhow::bail;
 use cleave_embedded as embedded;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::handlers::Lab;
@@ -15,6 +14,9 @@ use super::install;
 
 /// Maximum number of processes for the participants of a role. If there are more participants, several share one.
 const PROCESSES_MAX: usize = 10;
+
+/// The bucket of `wasi:keyvalue` in which each participant has its state.
+pub(crate) const STATE_BUCKET: &str = "lab";
 
 /// A role of a protocol.
 struct Role {
@@ -119,24 +121,15 @@ pub(crate) fn list() -> Vec<Lab> {
     labs.collect()
 }
 
-/// Installs the participants of a lab into a data directory, or deletes them there.
-pub(crate) fn set(data: &Path, name: &str, is_deployed: bool) -> anyhow::Result<()> {
-    let components = components(|lab, _| lab == name);
-    if is_deployed {
-        return install(data, &components).map(drop);
-    }
-    for (file, _) in components {
-        let path = data.join("handlers").join(file);
-        if let Err(error) = std::fs::remove_file(&path)
-            && error.kind() != ErrorKind::NotFound
-        {
-            bail!(
-                "cannot delete `{}`: {error}; check its permissions",
-                path.display()
-            );
-        }
-    }
-    Ok(())
+/// Returns the handlers of a lab.
+pub(crate) fn participants(lab: &str) -> BTreeSet<HandlerName> {
+    let roles = ROLES.iter().filter(|role| role.lab == lab);
+    roles.flat_map(Role::names).collect()
+}
+
+/// Installs the participants of a lab into a data directory.
+pub(crate) fn deploy(data: &Path, name: &str) -> anyhow::Result<()> {
+    install(data, &components(|lab, _| lab == name)).map(drop)
 }
 
 /// Returns the current components of the participants that an earlier demo left in a data directory.

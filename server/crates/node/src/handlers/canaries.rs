@@ -118,6 +118,12 @@ impl Handlers {
         self.canaries.lock().values().map(Release::to_api).collect()
     }
 
+    /// Returns the version of a handler's canary, while that runs.
+    pub(crate) fn canary_version(&self, name: &HandlerName) -> Option<String> {
+        let canaries = self.canaries.lock();
+        Some(canaries.get(name)?.version()?.short_hash().to_owned())
+    }
+
     /// Returns the running canaries for the nodes, each with the functions that it may call.
     pub(crate) fn canary_routes(&self) -> Vec<(CanaryRoute, Vec<FunctionPath>)> {
         let canaries = self.canaries.lock();

@@ -89,7 +89,14 @@ impl Handlers {
         let mut callers: BTreeMap<HandlerName, Vec<Caller>> = BTreeMap::new();
         for caller in listed.iter() {
             for import in &caller.imports {
-                let Some(callee) = &import.served_by else { continue };
+                let missing = caller
+                    .missing
+                    .iter()
+                    .find(|missing| missing.interface == import.interface);
+                let stopped = missing.and_then(|missing| missing.stopped_provider.as_ref());
+                let Some(callee) = import.served_by.as_ref().or(stopped) else {
+                    continue;
+                };
                 callers.entry(callee.clone()).or_default().push(Caller {
                     handler: caller.name.clone(),
                     interface: import.interface.clone(),
@@ -117,7 +124,7 @@ fn describe_entry(
         },
         (None, _) => HandlerState::Loading,
         (Some(_), _) if entry.is_stopped => HandlerState::Down {
-            reason: "it was stopped".to_owned(),
+            reason: "it is stopped".to_owned(),
         },
         (Some(_), _) => HandlerState::Serving,
     };
@@ -182,6 +189,7 @@ fn describe_entry(
             .unwrap_or_default(),
         missing: Vec::new(),
         callers: Vec::new(),
+        dependents: Default::default(),
         limits: terms.limits,
         grants: terms.grants,
         uses_sqlite: version.is_some_and(|version| version.section.config.uses_embedded_database(section)),

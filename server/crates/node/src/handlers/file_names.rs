@@ -60,9 +60,11 @@ impl Handlers {
         Some(path.clone())
     }
 
-    /// Returns true if a file is listed as rejected for its name.
-    pub(crate) fn is_misnamed(&self, path: &Path) -> bool {
-        self.table.read().misnamed_files.contains_key(path)
+    /// Removes the handler of a file that was deleted, without waiting for the watcher of the folder.
+    pub(crate) fn remove_file(&self, path: &Path) {
+        self.table.write().misnamed_files.remove(path);
+        self.remove(&folder::handler_name(path), &file_name(path));
+        self.notify_changed();
     }
 
     /// Returns the path of the file that is listed under a name.
@@ -87,6 +89,7 @@ impl Handlers {
             return;
         }
         table.entries.remove(name);
+        table.removals.add(name.clone());
         drop(table);
 
         self.files.lock().set(name, None);

@@ -93,7 +93,8 @@ impl HandlerTable {
             .iter()
             .filter(|(_, entry)| entry.part_of.is_some() && entry.is_stopped);
         let stopped = BTreeSet::from_iter(stopped.map(|(name, _)| name.clone()));
-        self.entries.retain(|_, entry| entry.part_of.is_none());
+        let former = self.entries.extract_if(.., |_, entry| entry.part_of.is_some());
+        let former = Vec::from_iter(former.map(|(name, _)| name));
         self.inner_providers.clear();
         self.files.clear();
 
@@ -130,6 +131,12 @@ impl HandlerTable {
                     .extend(version.inner_edges(name).zip(providers));
             }
         }
+
+        for name in former {
+            if !self.entries.contains_key(&name) {
+                self.removals.add(name);
+            }
+        }
     }
 
     /// Files keep their names, whenever they have come. So a restart gives each part the same name again.
@@ -153,6 +160,11 @@ impl HandlerTable {
         for (name, entry) in &self.entries {
             if entry.serving().is_none() {
                 wiring.absent.insert(name.clone());
+            }
+            if let Some(version) = entry.version.as_ref().filter(|_| entry.is_stopped) {
+                let exports = version.artifact().exports.iter();
+                let exports = exports.map(|export| export.name.clone());
+                wiring.stopped.insert(name.clone(), exports.collect());
             }
             wiring
                 .parts

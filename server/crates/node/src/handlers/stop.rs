@@ -1,7 +1,7 @@
 //! Stops handlers and starts them again, without a change to their files.
 //!
-//! A stopped handler is treated like one without a file: direct calls fail, and queued ones wait. It is started again by
-//! the user or by the next start of the home node.
+//! A stopped handler keeps its place and its callers. Direct calls fail with that reason, and queued ones wait. It is
+//! started again by the user or by the next start of the home node.
 
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::event_log::EventKind;
@@ -24,7 +24,7 @@ impl Handlers {
             return true;
         }
         let (kind, text) = if is_stopped {
-            (EventKind::HandlerGone, "stopped by a user")
+            (EventKind::HandlerStopped, "stopped by a user")
         } else {
             (EventKind::HandlerServes, "started by a user")
         };
@@ -32,6 +32,13 @@ impl Handlers {
         self.resolve();
         self.switched.notify_one();
         true
+    }
+
+    /// Returns the handlers that are stopped.
+    pub(crate) fn stopped(&self) -> Vec<HandlerName> {
+        let table = self.table.read();
+        let stopped = table.entries.iter().filter(|(_, entry)| entry.is_stopped);
+        stopped.map(|(name, _)| name.clone()).collect()
     }
 
     /// Reports that a handler was loaded or removed.

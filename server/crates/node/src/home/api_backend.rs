@@ -18,6 +18,7 @@ use cleave_placement::Inventory;
 use cleave_protocol::api::Build;
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::canaries::{Canary, CanaryState};
+use cleave_protocol::api::dependents::Dependents;
 use cleave_protocol::api::edges::Delivery;
 use cleave_protocol::api::event_log::{EventKind, EventLogQuery, LifecycleEvent};
 use cleave_protocol::api::faults::HandlerFault;
@@ -45,6 +46,41 @@ impl Home {
 
     fn add_live_stats(&self, listed: Vec<Handler>) -> Vec<Handler> {
         self.nodes.add_live_stats(&self.placement.status(), listed)
+    }
+
+    /// `public` are the configured public interfaces.
+    fn dependents(&self, handler: &Handler, public: &[InterfaceName]) -> Dependents {
+        let name = &handler.name;
+        let provided = handler
+            .exports
+            .iter()
+            .filter(|export| export.shadowed_by.is_none());
+        let is_provided = |interface: &&InterfaceName| {
+            handler.part_of.is_none() && provided.clone().any(|export| interface.covers(&export.interface))
+        };
+        Dependents {
+            routes: if handler.http { self.ingress_routes.routes_to(name) } else { Vec::new() },
+            public_interfaces: public.iter().filter(is_provided).cloned().collect(),
+            queues: self.queues_of(name),
+            canary: self.handlers.canary_version(name),
+        }
+    }
+
+    async fn deploy_lab(&self, name: String) -> Result<(), Rejection> {
+        // A call that was running at the last removal can have written afterwards.
+        self.clear_lab_data(&labs::participants(&name)).await;
+
+        let data = self.data.clone();
+        let written = tokio::task::spawn_blocking(move || labs::deploy(&data, &name))
+            .await
+            .unwrap_or_else(|error| Err(error.into()));
+        written.map_err(|error| Rejection::new(error_chain::describe(&*error), "then try again"))
+    }
+
+    async fn remove_lab(&self, name: &str) -> Result<(), Rejection> {
+        let participants = labs::participants(name);
+        let paths = Vec::from_iter(participants.iter().map(|name| self.handlers.listed_path(name)));
+        self.remove_files(&paths).await.map(drop)
     }
 
     /// Replaces the instances of a handler on every node, and the processes of its child nodes. Returns false if it
@@ -117,7 +153,11 @@ impl HomeState for Home {
         routes.retain(|route| interface.covers(&route.interface));
         let candidates = match handler {
             Some(name) => vec![name.clone()],
-            None => routes.iter().flat_map(|route| route.providers.clone()).collect(),
+            None => {
+                // A call to a stopped handler says that it is stopped.
+                let providers = routes.iter().flat_map(|route| route.providers.clone());
+                providers.chain(self.handlers.stopped()).collect()
+            }
         };
         // No other handler takes the place of one that is loading or rejected.
         let is_loaded = |name: &HandlerName| name.is_external() || self.handlers.version(name).is_some();
@@ -142,7 +182,12 @@ impl HomeState for Home {
     }
 
     fn handlers(&self) -> Vec<Handler> {
-        self.add_live_stats(self.handlers.list())
+        let public = self.config.public_interfaces();
+        let mut handlers = self.add_live_stats(self.handlers.list());
+        for handler in &mut handlers {
+            handler.dependents = self.dependents(handler, &public);
+        }
+        handlers
     }
 
     fn has_handler(&self, name: &str) -> bool {
@@ -273,12 +318,12 @@ impl HomeApi for Home {
     }
 
     fn set_lab(&self, name: String, is_deployed: bool) -> BoxFuture<'_, Result<(), Rejection>> {
-        let data = self.data.clone();
         async move {
-            let written = tokio::task::spawn_blocking(move || labs::set(&data, &name, is_deployed))
-                .await
-                .unwrap_or_else(|error| Err(error.into()));
-            written.map_err(|error| Rejection::new(error_chain::describe(&*error), "then try again"))
+            if is_deployed {
+                self.deploy_lab(name).await
+            } else {
+                self.remove_lab(&name).await
+            }
         }
         .boxed()
     }
@@ -311,24 +356,7 @@ impl HomeApi for Home {
                 return Err(Rejection::new(reason, "remove or rename that file first"));
             }
 
-            let mut changes = self.handlers.changes();
-            match std::fs::remove_file(&path) {
-                Ok(()) => {}
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(false),
-                Err(error) => {
-                    let reason = format!("`{}` cannot be deleted: {error}", path.display());
-                    return Err(Rejection::new(reason, "check the permissions of the directory"));
-                }
-            }
-            let removal = tokio::time::timeout(DEPLOY_TIMEOUT, async {
-                let is_listed = || self.handlers.names().contains(&name) || self.handlers.is_misnamed(&path);
-                while is_listed() && changes.changed().await.is_ok() {}
-            });
-            removal.await.map(|()| true).map_err(|_| {
-                let reason =
-                    format!("the file is deleted, but `{name}` is still listed after {DEPLOY_TIMEOUT:?}");
-                Rejection::new(reason, "check its state with `cleave handler ls`")
-            })
+            self.remove_files(&[path]).await
         }
         .boxed()
     }

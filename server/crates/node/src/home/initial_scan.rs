@@ -108,7 +108,7 @@ impl Home {
     }
 
     /// Publishes the current handlers. The node is ready from the first time on at which no file is being loaded.
-    fn publish_loaded(&self) {
+    fn publish_loaded(self: &Arc<Self>) {
         let is_complete = self.handlers.loading().is_empty();
         self.publish_inventory();
         if is_complete && !self.handlers.is_initial_scan_done() {

@@ -106,7 +106,9 @@ impl Home {
     }
 
     /// Sends the current handlers to the placement, the queues and the peers.
-    pub(super) fn publish_inventory(&self) {
+    pub(super) fn publish_inventory(self: &Arc<Self>) {
+        // First, so that the inventory has none of them, unless one has returned.
+        let removed = self.handlers.begin_removals();
         let installed = self.handlers.names();
         former_names::record(&self.data, &installed);
         self.edges.set_installed(installed);
@@ -155,10 +157,11 @@ impl Home {
         }
         self.update_root();
         inventory.policies.ingress_routes = self.ingress_routes.of_every_host();
-        self.placement.set_inventory(inventory);
+        self.placement.set_inventory_without(inventory, &removed);
         let problems = handler_problems(&self.config, &self.handlers);
         self.stores.queues.set_handler_problems(problems);
         self.stores.queues.set_receivers(receivers(&self.handlers));
         self.consumers.routes_changed();
+        self.spawn_removal(removed);
     }
 }

@@ -36,11 +36,32 @@ impl DesiredNodes {
         let mut notes = plan::warnings(placement, plan);
         notes.extend(ineffective_settings(placement, plan, &desired.inventory));
         notes.extend(machines::notes(placement, plan, &desired.machines));
-        Self {
-            places: routes::nodes_by_handler(&plan.clone().in_side(desired.side).nodes),
-            notes,
-        }
+
+        let mut places = routes::nodes_by_handler(&plan.clone().in_side(desired.side).nodes);
+        places.extend(places_of_stopped(desired, &places));
+        Self { places, notes }
     }
+}
+
+/// Returns the nodes that stopped handlers would get. One in a group has those of the `running` handlers of that group.
+fn places_of_stopped(desired: &DesiredState, running: &NodesByHandler) -> NodesByHandler {
+    let stopped = &desired.inventory.stopped;
+    if stopped.is_empty() {
+        return NodesByHandler::new();
+    }
+
+    let members = desired.machines.restrict(desired.inventory.known_members());
+    let (plan, _) = plan::plan_best_effort(&desired.placement, &members, usize::MAX);
+    let plan = plan.in_side(desired.side);
+    let place = |name: &HandlerName| {
+        let node = plan.nodes.iter().find(|node| node.handlers.contains(name))?;
+        let shared = node.handlers.iter().find_map(|other| running.get(other));
+        let nodes = shared
+            .cloned()
+            .unwrap_or_else(|| plan.nodes_of(name).cloned().collect());
+        Some((name.clone(), nodes))
+    };
+    stopped.iter().filter_map(place).collect()
 }
 
 impl<F: NodeManager> Reconciler<F> {

@@ -29,8 +29,15 @@ impl<F: NodeManager> Reconciler<F> {
             };
             handlers.insert(handler.name.clone(), place);
         }
+        for name in &desired.inventory.stopped {
+            let planned = self.desired_nodes.places.get(name).cloned();
+            handlers.insert(name.clone(), HandlerPlace::stopped(planned.unwrap_or_default()));
+        }
+
         let actual_generation = self.applied.as_ref().map_or(0, |applied| applied.generation);
-        let all_serve = handlers.values().all(|place| place.state == "serving");
+        let all_serve = handlers
+            .values()
+            .all(|place| place.state == "serving" || place.is_stopped());
         let settled = !is_changing && actual_generation == desired.generation && all_serve;
         let aborted = self
             .aborted

@@ -31,8 +31,10 @@ pub enum EventKind {
     HandlerServes,
     /// The file of a handler was rejected.
     HandlerRefused,
-    /// The file of a handler was removed, or the handler was stopped.
+    /// The file of a handler was removed.
     HandlerGone,
+    /// A user has stopped a handler.
+    HandlerStopped,
     /// A placement was applied.
     Placed,
     /// A placement failed.

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::composition::Composition;
+use super::dependents::Dependents;
 pub use super::next_steps::{NextStep, NextStepKind};
 use super::wit::Interface;
 use crate::control::{InstanceEnds, InstancePolicy, Limits};
@@ -164,6 +165,19 @@ pub struct MissingImport {
     pub queued: bool,
     /// Reason why they are missing.
     pub reason: String,
+    /// Their provider, if the reason is that it is stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped_provider: Option<HandlerName>,
+}
+
+impl MissingImport {
+    /// Names what the importer lacks: `shop:ad/ad@0.1.0`, or `ad (stopped)`.
+    fn subject(&self) -> String {
+        match &self.stopped_provider {
+            Some(provider) => format!("{provider} (stopped)"),
+            None => self.interface.to_string(),
+        }
+    }
 }
 
 /// A handler that calls another one.
@@ -248,6 +262,9 @@ pub struct Handler {
     /// Handlers that call this one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub callers: Vec<Caller>,
+    /// What else needs it.
+    #[serde(default, skip_serializing_if = "Dependents::is_empty")]
+    pub dependents: Dependents,
     /// Resource limits, as set in `[handler.NAME]`.
     #[serde(default)]
     pub limits: Limits,
@@ -309,11 +326,13 @@ impl Handler {
                 "serving (newer file rejected)".to_owned()
             }
             (HandlerState::Serving, None) if !self.missing.is_empty() => {
-                let missing = self.missing.iter().map(|missing| missing.interface.as_str());
-                format!("serving without {}", Vec::from_iter(missing).join(", "))
+                let mut missing = Vec::from_iter(self.missing.iter().map(MissingImport::subject));
+                missing.dedup();
+                format!("serving without {}", missing.join(", "))
             }
             (HandlerState::Serving, None) => "serving".to_owned(),
             (HandlerState::Rejected { .. }, _) => "rejected".to_owned(),
+            (HandlerState::Down { .. }, _) if self.stopped => "stopped".to_owned(),
             (HandlerState::Down { reason }, _) => format!("down: {reason}"),
         }
     }

@@ -1,6 +1,6 @@
 //! `placement`: desired and actual placement, and the progress of each handler.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,9 @@ use crate::transport::{Bandwidth, Delay, Loss, TransportOptions, TransportSettin
 
 /// Maximum number of replicas per handler.
 pub const REPLICAS_MAX: u32 = 16;
+
+/// The state of a stopped handler in [`HandlerPlace`].
+const STOPPED: &str = "stopped";
 
 /// Assignment of handlers to nodes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -178,6 +181,23 @@ impl Placement {
         options.or(self.transport_options())
     }
 
+    /// Removes all that names these handlers. Without a group, the others are together.
+    pub fn remove_handlers(&mut self, names: &BTreeSet<HandlerName>) {
+        self.replicas.retain(|name, _| !names.contains(name));
+        self.edges.retain(|edge, _| {
+            !names.contains(&edge.caller) && edge.callee().is_none_or(|callee| !names.contains(callee))
+        });
+
+        let had_groups = !self.groups.is_empty();
+        self.groups.retain_mut(|group| {
+            group.retain(|name| !names.contains(name));
+            !group.is_empty()
+        });
+        if self.mode == Mode::Groups && had_groups && self.groups.is_empty() {
+            self.mode = Mode::Together;
+        }
+    }
+
     /// Returns true if any edge has network emulation.
     pub fn has_emulation(&self) -> bool {
         let mut options = self.edges.values().copied().chain([self.transport_options()]);
@@ -283,16 +303,31 @@ pub struct HandlerPlace {
     /// All nodes that should run it.
     #[serde(default)]
     pub desired_nodes: Vec<NodeName>,
-    /// `serving`, `starting`, `moving`, `waiting`, `down` or `degraded` (some replicas are down).
+    /// `serving`, `starting`, `moving`, `waiting`, `stopped`, `down` or `degraded` (some replicas are down).
     pub state: String,
 }
 
 impl HandlerPlace {
-    /// Returns true if the handler runs on exactly the desired nodes.
+    /// Returns the place of a stopped handler, which gets these nodes when it is started.
+    pub fn stopped(desired_nodes: Vec<NodeName>) -> Self {
+        Self {
+            node: None,
+            desired_node: desired_nodes.first().cloned().unwrap_or_else(NodeName::home),
+            nodes: Vec::new(),
+            desired_nodes,
+            state: STOPPED.to_owned(),
+        }
+    }
+
+    /// Returns true if a user has stopped the handler.
+    pub fn is_stopped(&self) -> bool {
+        self.state == STOPPED
+    }
+
+    /// Returns true if the handler runs on exactly the desired nodes, or is not meant to run.
     pub fn is_converged(&self) -> bool {
-        self.state == "serving"
-            && self.node.as_ref() == Some(&self.desired_node)
-            && self.nodes == self.desired_nodes
+        let is_there = self.node.as_ref() == Some(&self.desired_node) && self.nodes == self.desired_nodes;
+        self.is_stopped() || self.state == "serving" && is_there
     }
 }
 

@@ -1,14 +1,19 @@
-//! Buttons that restart, stop and start the handler.
+//! Buttons that restart, stop, start and delete the handler.
 
 use cleave_protocol::HandlerName;
+use cleave_protocol::api::dependents::Withdrawal;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::HandlerAction;
+use cleave_protocol::api::problem::Problem;
 use leptos::prelude::*;
+use leptos::task::spawn_local;
 
 use crate::app::api;
-use crate::app::components::{confirm, prose};
+use crate::app::components::confirm::{self, Question};
+use crate::app::components::prose;
 use crate::app::live::live;
-use crate::headlines;
+use crate::app::navigation::navigation;
+use crate::route::Route;
 
 pub fn buttons(name: &HandlerName) -> AnyView {
     let live = live();
@@ -52,20 +57,69 @@ fn restart(name: &HandlerName) -> AnyView {
 }
 
 fn stop(name: &HandlerName) -> AnyView {
-    let live = live();
-    let called = name.clone();
-    let name = name.clone();
-    let warning = move || {
-        let callers = untrack(|| live.handler(&called, |handler| handler.callers.clone()));
-        headlines::stop(&callers.unwrap_or_default())
-    };
-    confirm::button("Stop", "stop", warning, move |error| {
-        send(&name, HandlerAction::Stop, error)
+    let stopped = name.clone();
+    withdrawal_button(("Stop", "stop"), Withdrawal::Stop, name, move |error| {
+        send(&stopped, HandlerAction::Stop, error)
     })
+}
+
+pub fn delete(name: &HandlerName) -> AnyView {
+    let go = navigation();
+    let path = endpoints::DELETE_HANDLER.at(name);
+    withdrawal_button(("Delete", "delete"), Withdrawal::Deletion, name, move |error| {
+        api::submit(path.clone(), (), error, move |_| go.go(&Route::Handlers));
+    })
+}
+
+/// Returns a button whose question names all that is affected. If that has changed at the answer, it asks again.
+fn withdrawal_button(
+    (label, action): (&'static str, &'static str),
+    withdrawal: Withdrawal,
+    name: &HandlerName,
+    act: impl Fn(RwSignal<Option<String>>) + Clone + Send + Sync + 'static,
+) -> AnyView {
+    let name = StoredValue::new(name.clone());
+    let asked = StoredValue::new(None::<(Question, String)>);
+    let ask = move |question: Question, text: String| {
+        // Fails only if the page was closed.
+        let _ = asked.try_set_value(Some((question, text.clone())));
+        question.ask(text);
+    };
+
+    let prepare = move |question: Question| {
+        let name = name.get_value();
+        spawn_local(async move {
+            match question_text(withdrawal, &name).await {
+                Ok(text) => ask(question, text),
+                Err(problem) => question.fail(api::problem_text(&problem)),
+            }
+        });
+    };
+    let answer = move |error| {
+        let Some((question, confirmed)) = asked.get_value() else {
+            return;
+        };
+        let (name, act) = (name.get_value(), act.clone());
+        spawn_local(async move {
+            match question_text(withdrawal, &name).await {
+                Ok(text) if text == confirmed => act(error),
+                Ok(text) => ask(question, text),
+                Err(problem) => question.fail(api::problem_text(&problem)),
+            }
+        });
+    };
+    confirm::button_after(label, action, prepare, answer)
+}
+
+/// Asks the node, because the list of this window can lag behind.
+async fn question_text(withdrawal: Withdrawal, name: &HandlerName) -> Result<String, Problem> {
+    let handlers = api::fetch(&endpoints::HANDLERS).await?;
+    Ok(withdrawal.question(name, &handlers.items))
 }
 
 fn send(name: &HandlerName, action: HandlerAction, error: RwSignal<Option<String>>) {
     let path = endpoints::control_handler(name, action);
-    error.set(None);
+    // The page may have been closed since the question.
+    let _ = error.try_set(None);
     api::submit(path, (), error, drop);
 }

@@ -147,7 +147,7 @@ fn import_row(import: &Import, own: &HandlerName) -> AnyView {
         (ImportKind::Capability, _) => view! { <span class="soft small">"the host"</span> }.into_any(),
         (ImportKind::BuiltIn, _) => view! { <span class="soft small">"the home node"</span> }.into_any(),
         (_, Some(handler)) => badges::handler_link(handler),
-        (_, None) => view! { <span class="state bad">"not available"</span> }.into_any(),
+        (_, None) => absent_provider(import, own),
     };
     let is_handler = import.kind == ImportKind::Handler;
     let others = is_handler.then(|| alternative_providers(import, own)).flatten();
@@ -161,12 +161,38 @@ fn import_row(import: &Import, own: &HandlerName) -> AnyView {
     .into_any()
 }
 
+/// Says why an import has no provider.
+fn absent_provider(import: &Import, own: &HandlerName) -> AnyView {
+    let live = live();
+    let (interface, own) = (import.interface.clone(), own.clone());
+    let reason = Memo::new(move |_| {
+        live.handler(&own, |handler| {
+            let missing = handler
+                .missing
+                .iter()
+                .find(|missing| missing.interface == interface);
+            match missing.and_then(|missing| missing.stopped_provider.as_ref()) {
+                Some(provider) => ("state warn", format!("{provider} is stopped")),
+                None if handler.stopped => ("soft small", "chosen at its start".to_owned()),
+                None => ("state bad", "not available".to_owned()),
+            }
+        })
+    });
+    (move || {
+        reason
+            .get()
+            .map(|(class, text)| view! { <span class=class>{text}</span> })
+    })
+    .into_any()
+}
+
 /// Returns the other handlers that export the same interface.
 fn alternative_providers(import: &Import, own: &HandlerName) -> Option<AnyView> {
     let names: Vec<String> = live().handlers.with_untracked(|list| {
         let handlers = list.items().iter();
         let could = handlers.filter(|other| {
             other.name != *own
+                && !other.stopped
                 && Some(&other.name) != import.served_by.as_ref()
                 && other
                     .exports

@@ -90,12 +90,12 @@ fn possible_moves(view: MapState, handler: &HandlerName) -> Vec<(Move, String)> 
                 .iter()
                 .any(|(with, node)| with.is_some() && *node == other.node);
             if other.node != own.node && !known && other.node.as_str() != "nowhere" {
-                nodes.push((Some(other.name.clone()), other.node.clone()));
+                nodes.push((Move::beside(handler, other).target, other.node.clone()));
             }
         }
         let home = NodeName::home();
         if own.node != home && !nodes.iter().any(|(with, node)| with.is_some() && *node == home) {
-            nodes.push((HandlerName::parse(home.as_str()).ok(), home));
+            nodes.push((Move::to_home(handler).target, home));
         }
         nodes
     });

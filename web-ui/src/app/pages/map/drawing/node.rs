@@ -10,7 +10,7 @@ use super::{node_rect, placed};
 use crate::app::components::badges;
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::format;
-use crate::map::history;
+use crate::map::{Move, history};
 
 /// Box of handlers that are on no node, such as rejected ones.
 const UNPLACED: &str = "nowhere";
@@ -68,6 +68,9 @@ pub fn node_box(view: MapState, name: NodeName) -> AnyView {
 fn is_target(view: MapState, name: &NodeName) -> bool {
     view.change.drag.with(|drag| {
         let change = drag.as_ref().and_then(|drag| drag.change.as_ref());
+        if change.is_some_and(Move::is_to_home) {
+            return *name == NodeName::home();
+        }
         let Some(with) = change.and_then(|change| change.target.as_ref()) else {
             return false;
         };
