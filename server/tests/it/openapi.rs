@@ -189,6 +189,16 @@ impl Checker<'_> {
         self.get(&endpoints::END_EXPERIMENT.at(id));
     }
 
+    fn check_lesson(&mut self) {
+        self.send(
+            &endpoints::RENEW_LESSON.at("tour"),
+            &json!({"expires_in_ms": 90_000}),
+        );
+        let pause = json!({"pause": {"queue": "notes", "expires_in_ms": 1}});
+        self.send(&endpoints::CHANGE_LESSON.at("tour"), &pause);
+        self.get(&endpoints::END_LESSON.at("tour"));
+    }
+
     fn check_deployment(&mut self) {
         let form = WasmForm::new(7);
         let body = form.encode(&[("currency".parse().expect("a name"), read_component("currency"))]);
@@ -267,6 +277,7 @@ fn responses_fit_their_schemas() {
     checker.check_deployment();
     checker.check_canary();
     checker.check_experiment();
+    checker.check_lesson();
     checker.get(&endpoints::HANDLER.at("checkout"));
     checker.get(&endpoints::HANDLER_LOGS.at("checkout"));
     checker.get(&endpoints::MAP.with("width", 1_000));

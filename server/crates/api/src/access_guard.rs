@@ -255,9 +255,11 @@ impl AccessGuard {
         let is_change = !request_guard::is_read(request.method())
             && role_of(request).is_some_and(|role| role >= Role::Operate);
         // A renewal each second would push all other entries out of the log.
-        let renewal = endpoints::RENEW_EXPERIMENT.route;
+        let renewals = [endpoints::RENEW_EXPERIMENT.route, endpoints::RENEW_LESSON.route];
         let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
-        let is_renewal = request.method() == renewal.method && route == Some(renewal.path);
+        let is_renewal = renewals
+            .iter()
+            .any(|renewal| request.method() == renewal.method && route == Some(renewal.path));
 
         (is_change && !is_renewal && self.is_audited()).then(|| AuditedChange {
             access: Arc::clone(&self.access),

@@ -20,6 +20,7 @@ mod handlers;
 mod heatmap;
 mod import_export;
 mod labs;
+mod lessons;
 mod load_tests;
 mod logs;
 mod machines;
@@ -118,6 +119,9 @@ fn node_routes() -> Router<AppState> {
         .serve(endpoints::LABS, labs::list)
         .serve(endpoints::DEPLOY_LAB, labs::put)
         .serve(endpoints::DELETE_LAB, labs::delete)
+        .serve(endpoints::RENEW_LESSON, lessons::renew)
+        .serve(endpoints::CHANGE_LESSON, lessons::change)
+        .serve(endpoints::END_LESSON, lessons::end)
         .serve(endpoints::CALL, calls::call)
         .serve(endpoints::CALL_IN_PACKAGE, calls::call)
         .serve(endpoints::RUN_PROGRAM, runs::start)

@@ -181,7 +181,7 @@ impl Experiments {
     }
 
     /// Tells the running experiments about a change of the operator, which ends a comparison.
-    pub(crate) fn note_change(&self, text: &str) {
+    pub fn note_change(&self, text: &str) {
         self.all().iter().for_each(|lease| lease.note_change(text));
     }
 

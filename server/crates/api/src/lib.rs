@@ -59,6 +59,7 @@ mod trace_search;
 mod work_streams;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 pub use deployment::{DeployError, Deployment, HandlerFile};
 pub use error::ApiError;
@@ -81,6 +82,7 @@ use cleave_protocol::api::edges::{Delivery, Edge};
 use cleave_protocol::api::event_log::{EventLogQuery, LifecycleEvent};
 use cleave_protocol::api::faults::HandlerFault;
 use cleave_protocol::api::handlers::{Handler, HandlerAction, HandlerDetail, Lab};
+use cleave_protocol::api::lessons::{Lesson, LessonChange};
 use cleave_protocol::api::machines::{CreatedMachineToken, Machine, NewMachineToken};
 use cleave_protocol::api::nodes::{Node, UsageHistory};
 use cleave_protocol::api::policies::{EdgePolicyChange, PolicyChange, PolicySettings, RouteLimit};
@@ -121,7 +123,9 @@ pub struct Context {
     /// Says which handlers such a request reaches.
     pub ingress_routes: IngressRoutes,
     /// Leases of the load tests and comparisons that run, wherever they were started.
-    pub experiments: Experiments,
+    pub experiments: Arc<Experiments>,
+    /// Leases of the tour and the labs.
+    pub lessons: Arc<dyn LessonApi>,
     /// A recording of `cleave record`. If this folder exists, predictions are about it.
     pub recording: std::path::PathBuf,
     /// The log store.
@@ -268,6 +272,24 @@ pub trait PolicyApi: Send + Sync + 'static {
 
     /// Adds to each edge its policy, and what the policies have decided.
     fn describe(&self, edges: &mut [Edge]);
+}
+
+/// Interface of the lessons for the API. A lesson is the lease under which the tour or labs change the node.
+pub trait LessonApi: Send + Sync + 'static {
+    /// Lets a lesson end after `length` from now. Begins it if there is none with this id.
+    fn renew(&self, id: String, length: Duration) -> Result<Lesson, ApiError>;
+
+    /// Changes the node until a lesson ends.
+    fn change(&self, id: String, change: LessonChange) -> BoxFuture<'_, Result<Lesson, ApiError>>;
+
+    /// Deploys the missing participants of a lab until a lesson ends.
+    fn start_lab(&self, id: String, lab: Lab) -> BoxFuture<'_, Result<(), ApiError>>;
+
+    /// Leaves participants to the operator, so that no lesson removes them.
+    fn release(&self, handlers: Vec<HandlerName>) -> BoxFuture<'_, ()>;
+
+    /// Ends a lesson, and waits for the end of its changes.
+    fn end(&self, id: String) -> BoxFuture<'_, ()>;
 }
 
 /// Interface of the cluster for the API.

@@ -189,6 +189,30 @@ fn load_tests(folder: &Path, listeners: [&TcpListener; 2], clock: &Clock, tasks:
     LoadTests::new(folder, folder, ingress, ui, clock.clone(), tasks.clone())
 }
 
+struct NoLessons;
+
+impl LessonApi for NoLessons {
+    fn renew(&self, _: String, _: Duration) -> Result<Lesson, ApiError> {
+        Ok(Lesson::default())
+    }
+
+    fn change(&self, _: String, _: LessonChange) -> BoxFuture<'_, Result<Lesson, ApiError>> {
+        Box::pin(async { Ok(Lesson::default()) })
+    }
+
+    fn start_lab(&self, _: String, _: Lab) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn release(&self, _: Vec<HandlerName>) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
+    fn end(&self, _: String) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+}
+
 struct NoPolicies;
 
 impl PolicyApi for NoPolicies {
@@ -546,7 +570,12 @@ impl Harness {
             traces: traces.clone(),
             recording: folder.path().join("recording"),
             load_tests: load_tests(folder.path(), [&ingress, &ui], &clock, &tasks),
-            experiments: Experiments::new(Arc::new(RecordingHost::default()), desired.routed(), &tasks),
+            experiments: Arc::new(Experiments::new(
+                Arc::new(RecordingHost::default()),
+                desired.routed(),
+                &tasks,
+            )),
+            lessons: Arc::new(NoLessons),
             logs,
             edges,
             placement: desired,

@@ -19,6 +19,7 @@ mod engines;
 mod fake_handler;
 mod home_engine;
 mod import;
+mod leased_pauses;
 mod left_behind;
 mod listing;
 mod moves;
@@ -127,6 +128,7 @@ struct Shared {
     used_servers: used_servers::UsedServers,
     starting_move: tokio::sync::Mutex<()>,
     sides: side::SideConsumers,
+    leased_pauses: leased_pauses::LeasedPauses,
 }
 
 /// A leased message. Its engine also settles it, even if the queue has moved to another one in the meantime.
@@ -195,6 +197,7 @@ impl Queues {
             used_servers: used_servers::UsedServers::read(file),
             starting_move: tokio::sync::Mutex::default(),
             sides: Mutex::default(),
+            leased_pauses: Mutex::default(),
         };
         let queues = Self {
             shared: Arc::new(shared),

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use cleave_common::splitmix64;
 use cleave_protocol::api::faults::{Fault, HandlerFault};
+use cleave_protocol::api::lessons::LessonNumber;
 use cleave_protocol::control::NumberedFault;
 use cleave_protocol::{HandlerName, NodeName};
 use parking_lot::Mutex;
@@ -133,14 +134,42 @@ impl Faults {
         self.update_flags(&current.table);
     }
 
-    /// Sets faults. Returns those that they replace.
+    /// Sets faults of the operator. Returns those that they replace.
     pub fn set(&self, faults: Vec<HandlerFault>) -> Vec<HandlerFault> {
+        self.insert(&mut self.current.lock(), None, faults)
+    }
+
+    /// Sets faults of a lesson. Returns those that they replace. If one of these is the operator's, nothing changes, and
+    /// the error is that fault.
+    pub fn set_leased(
+        &self,
+        lesson: LessonNumber,
+        faults: Vec<HandlerFault>,
+    ) -> Result<Vec<HandlerFault>, Box<HandlerFault>> {
         let mut current = self.current.lock();
+        let mut replaced = faults
+            .iter()
+            .filter_map(|fault| current.table.get(&target(fault)));
+        if let Some(kept) = replaced.find(|fault| fault.lesson.is_none() && fault.is_active()) {
+            return Err(Box::new(kept.injected.clone()));
+        }
+        Ok(self.insert(&mut current, Some(lesson), faults))
+    }
+
+    fn insert(
+        &self,
+        current: &mut Numbered,
+        lesson: Option<LessonNumber>,
+        faults: Vec<HandlerFault>,
+    ) -> Vec<HandlerFault> {
         let mut replaced = Vec::new();
         for injected in faults {
             current.last_number += 1;
             let target = target(&injected);
-            let fault = Arc::new(ActiveFault::new(current.last_number, injected));
+            let fault = Arc::new(ActiveFault {
+                lesson,
+                ..ActiveFault::new(current.last_number, injected)
+            });
             replaced.extend(current.table.insert(target, fault));
         }
         current.generation += 1;
@@ -148,12 +177,31 @@ impl Faults {
         replaced.iter().map(|fault| fault.end()).collect()
     }
 
+    /// Returns true if a lesson has a fault.
+    pub fn has_leased(&self, lesson: LessonNumber) -> bool {
+        let current = self.current.lock();
+        current.table.values().any(|fault| fault.lesson == Some(lesson))
+    }
+
     /// Removes and returns the faults that `is_over` selects by their end.
     pub fn remove(&self, is_over: impl Fn(&HandlerFault, Instant) -> bool) -> Vec<HandlerFault> {
+        self.extract(|fault| is_over(&fault.injected, fault.ends_at))
+    }
+
+    /// Removes and returns the selected faults of a lesson.
+    pub fn remove_leased(
+        &self,
+        lesson: LessonNumber,
+        is_selected: impl Fn(&HandlerFault) -> bool,
+    ) -> Vec<HandlerFault> {
+        self.extract(|fault| fault.lesson == Some(lesson) && is_selected(&fault.injected))
+    }
+
+    fn extract(&self, is_selected: impl Fn(&ActiveFault) -> bool) -> Vec<HandlerFault> {
         let mut current = self.current.lock();
         let removed: Vec<HandlerFault> = current
             .table
-            .extract_if(.., |_, fault| is_over(&fault.injected, fault.ends_at))
+            .extract_if(.., |_, fault| is_selected(fault))
             .map(|(_, fault)| fault.end())
             .collect();
         current.generation += 1;
@@ -184,6 +232,8 @@ fn target(fault: &HandlerFault) -> Target {
 #[derive(Debug)]
 pub struct ActiveFault {
     number: u64,
+    /// The lesson with which it ends. Only home knows that.
+    lesson: Option<LessonNumber>,
     /// The fault as it was injected.
     pub injected: HandlerFault,
     /// The effects inside the handler.
@@ -217,6 +267,7 @@ impl ActiveFault {
         };
         Self {
             number,
+            lesson: None,
             ends_at: Instant::now() + Duration::from_millis(fault.expires_in_ms),
             removed: CancellationToken::new(),
             seed: with_name(fault.seed.unwrap_or_else(rand::random), &injected.handler),

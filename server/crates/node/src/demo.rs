@@ -11,6 +11,7 @@ mod directory;
 mod files;
 pub(crate) mod labs;
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -21,7 +22,7 @@ use cleave_config::{Config, State};
 
 use super::browser;
 use super::data_lock::DataLock;
-use super::home::{HomeConfig, initial_placement};
+use super::home::{HomeConfig, initial_placement, record_leased_labs};
 use super::listen::listen_near;
 use super::running_nodes::Scope;
 pub use args::DemoArgs;
@@ -29,8 +30,8 @@ pub use args::DemoArgs;
 pub use content::Content;
 pub use directory::DataDirectory;
 pub(crate) use files::CHECKSUMS;
-pub(super) use files::install;
 pub use files::{Exported, export};
+pub(super) use files::{install, unchanged_handlers};
 
 /// Maximum time to wait for the placement before the addresses are printed.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -81,13 +82,15 @@ pub async fn run(
         config.expect_handler(&handler);
         config.lab_handlers.insert(handler);
     }
-    let requested = initial_placement(&config, args.node.placement.as_deref())?;
-    let placement = if args.labs { labs::placement(requested) } else { requested };
+    let placement = initial_placement(&config, args.node.placement.as_deref())?;
 
     let (ui, ui_replaced) = listen_near(args.node.ui, config.ui.listen, "--ui").await?;
     let (ingress, ingress_replaced) =
         listen_near(args.node.ingress, config.ingress.listen, "--ingress").await?;
-    if !args.labs {
+    if args.labs {
+        // The user asks for all of them now.
+        record_leased_labs(&path, &BTreeSet::new())?;
+    } else {
         content.handlers.extend(labs::deployed(&path));
     }
     modified.extend(install(&path, &content.handlers)?);

@@ -6,7 +6,7 @@ use crate::bindings_file::{PUBLIC_BINDINGS, SERVICE_BINDINGS};
 use crate::stores::registry::{SHARED_STORES, STORES};
 use crate::{databases, demo, dev, former_names, handler_files, handlers, home, origin, protos_file};
 
-const OF_NODE: [&dyn AnyDocument; 15] = [
+const OF_NODE: [&dyn AnyDocument; 16] = [
     &databases::MIGRATIONS,
     &demo::CHECKSUMS,
     &dev::PROJECT_HANDLERS,
@@ -14,6 +14,7 @@ const OF_NODE: [&dyn AnyDocument; 15] = [
     &handler_files::HANDLER_FILES,
     &handlers::PROVIDERS,
     &home::GIVEN_FILES,
+    &home::LEASED_LABS,
     &home::LINKED_PARTS,
     &home::ROOT_HANDLER,
     &origin::ORIGIN,

@@ -317,6 +317,7 @@ pub(super) struct Handlers {
     changes: watch::Sender<u64>,
     /// Rules of edges, initially those of the configuration.
     edge_rules: RwLock<BTreeMap<EdgeName, EdgeRule>>,
+    leased_edges: Mutex<Vec<delivery::LeasedEdge>>,
     /// Notified when a handler was loaded, removed, stopped or started, or the delivery of an edge changed.
     switched: Notify,
     /// True once all files that existed at startup are loaded and known to the placement.
@@ -349,6 +350,7 @@ impl Handlers {
         let edge_rules = RwLock::new(config.edges.clone());
         Self {
             edge_rules,
+            leased_edges: Mutex::default(),
             runtime: Arc::clone(&node.runtime),
             config,
             sections: Arc::new(sections),

@@ -14,6 +14,7 @@ mod given_copies;
 mod given_files;
 mod initial_scan;
 mod inventory;
+mod lessons;
 mod listeners;
 mod removal;
 mod side;
@@ -48,6 +49,7 @@ use tokio::sync::mpsc;
 
 pub(crate) use self::given_copies::{GIVEN_FILES, LINKED_PARTS};
 pub(crate) use self::inventory::ROOT_HANDLER;
+pub(crate) use self::lessons::{LEASED_LABS, record_leased_labs};
 use self::listeners::start_access;
 use super::databases::Databases;
 use super::handlers::public::PublicInterfaces;
@@ -171,6 +173,7 @@ pub(super) struct Home {
     /// The other machines of the cluster, if there is one.
     machines: Option<Arc<MachineRegistry>>,
     consumers: Consumers,
+    leased_labs: lessons::LeasedLabs,
     pub(super) addresses: Addresses,
     access: Arc<Access>,
     otlp: OtlpEndpoints,
@@ -254,6 +257,7 @@ impl Home {
             consumers: spawn_consumers(&stores, &cluster.local_node, &handlers, &listener_tasks),
             policies: Arc::new(HomePolicies::new(&config, &handlers, &cluster.nodes)),
             handlers,
+            leased_labs: lessons::LeasedLabs::open(data),
             ingress_routes: config.ingress_routes(),
             sampler: Arc::new(Sampler::new(config.traces.sampling)),
             config,
@@ -377,6 +381,7 @@ impl Home {
             .spawn("folder", Arc::clone(self).watch_handlers(folder));
         self.forward_changes();
         self.store_for_successor();
+        self.remove_leftover_labs().await;
         if let Some(directory) = self.local_node.runtime.unmapped_code_directory() {
             tracing::warn!(
                 "compiled code in `{}` cannot be mapped (is it mounted `noexec`?), so each process keeps its own copy in \

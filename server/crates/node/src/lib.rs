@@ -19,6 +19,7 @@
 //!   files.
 //! - an edge policy reaches the nodes: `config/src/policies.rs`, then `policies/resolve.rs`.
 //! - a side of an experiment runs: `home/sides.rs`, then `home/side.rs`.
+//! - the tour and the labs change a node for some time: `home/lessons.rs`.
 //! - a canary starts and ends: `home/api_backend/canaries.rs`.
 //! - a process starts on another machine: `cluster/machines/process.rs` on the home node, `agent/processes.rs` on the
 //!   machine.

@@ -13,8 +13,10 @@
 pub mod child;
 pub mod children;
 pub mod ineffective;
+mod leased;
 pub mod machines;
 pub mod node_manager;
+mod participants;
 pub mod plan;
 pub mod reconciler;
 pub mod routes;
@@ -53,9 +55,13 @@ pub enum Error {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct DesiredState {
     generation: u64,
+    /// The operator's placement. See [`Self::effective`] for the one that applies.
     placement: Placement,
     /// `None` once another placement was requested.
     configured: Option<ConfiguredPlacement>,
+    leased: Option<leased::LeasedPlacement>,
+    /// The last generation that ended a lease. It applies as far as possible, so that the lesson's placement never stays.
+    lease_end_generation: Option<u64>,
     /// The side of an experiment to which the nodes belong. The home node runs none of its handlers.
     side: Option<SideId>,
     inventory: Arc<Inventory>,
@@ -119,16 +125,27 @@ impl DesiredState {
         self.machines.restrict(members)
     }
 
-    /// Replaces the placement if it is valid.
+    /// Replaces the operator's placement if it is valid. That of a lesson ends.
     fn replace_placement(&mut self, mut placement: Placement) -> Result<(), Vec<PlanError>> {
-        placement.resolve_edges(&self.inventory.edges);
-        plan::plan(&placement, &self.known_members(), self.machines.children_max())?;
-        self.inventory.check_replicas(&placement)?;
+        self.check(&mut placement)?;
 
         self.balance_count += 1;
         self.placement = placement;
         self.configured = None;
+        self.leased = None;
         Ok(())
+    }
+
+    /// Resolves the edges of a placement, and checks that it is possible.
+    fn check(&self, placement: &mut Placement) -> Result<(), Vec<PlanError>> {
+        placement.resolve_edges(&self.inventory.edges);
+        let members = self.known_members();
+        plan::plan(
+            &self.for_planning(placement, &members),
+            &members,
+            self.machines.children_max(),
+        )?;
+        self.inventory.check_replicas(placement)
     }
 }
 
@@ -168,6 +185,8 @@ impl PlacementController {
                 removed: BTreeSet::new(),
             }),
             placement: start,
+            leased: None,
+            lease_end_generation: None,
             side: None,
             inventory: Arc::new(inventory),
             machines: Arc::default(),
@@ -188,6 +207,7 @@ impl PlacementController {
         let mut desired = DesiredState {
             generation: 1,
             side: Some(side),
+            lease_end_generation: None,
             inventory: Arc::new(inventory),
             restarts: BTreeMap::new(),
             ..self.desired.borrow().clone()
@@ -250,9 +270,16 @@ impl PlacementController {
                 .extend(replicas.iter().map(|(name, wanted)| (name.clone(), *wanted)));
             desired.inventory.check_replicas(&placement)?;
             let children_max = desired.machines.children_max();
-            plan::plan_scaled(&placement, replicas, &desired.known_members(), children_max)?;
+            let members = desired.known_members();
+            plan::plan_scaled(
+                &desired.for_planning(&placement, &members),
+                replicas,
+                &members,
+                children_max,
+            )?;
             desired.placement = placement;
             desired.configured = None;
+            desired.leased = None;
             Ok(())
         })
     }
@@ -268,7 +295,7 @@ impl PlacementController {
         let members = desired
             .machines
             .restrict(handlers.into_iter().map(member).collect());
-        let placement = &desired.placement;
+        let placement = &desired.for_planning(&desired.placement, &members);
 
         let (_, mut errors) = plan::plan_best_effort(placement, &members, desired.machines.children_max());
         errors.pop().map_or(Ok(()), Err)
@@ -369,7 +396,7 @@ impl PlacementController {
         if status.generation != desired.generation {
             // Accepted, but not yet seen by the reconciler.
             status.generation = desired.generation;
-            status.desired = desired.placement.clone();
+            status.desired = desired.effective().clone();
             status.settled = false;
             status.error = None;
         }

@@ -229,22 +229,23 @@ impl<F: NodeManager> Reconciler<F> {
         let was_aborted = self.was_aborted(desired.generation);
         let placement = match &self.applied {
             Some(applied) if was_aborted => applied.placement.clone(),
-            _ => desired.placement.clone(),
+            _ => desired.effective().clone(),
         };
         let is_atomic = self
             .applied
             .as_ref()
             .is_some_and(|applied| applied.generation != desired.generation)
+            && desired.lease_end_generation != Some(desired.generation)
             && !was_aborted;
         let is_unbalanced = |applied: &AppliedState| applied.balance_count != desired.balance_count;
         let may_move = !was_aborted && self.applied.as_ref().is_none_or(is_unbalanced);
         let planned = self.plan_nodes(&desired, &placement, may_move);
-        self.desired_nodes = if placement == desired.placement {
+        self.desired_nodes = if placement == *desired.effective() {
             DesiredNodes::new(&desired, &planned.plan)
         } else {
             DesiredNodes::new(
                 &desired,
-                &self.plan_nodes(&desired, &desired.placement, false).plan,
+                &self.plan_nodes(&desired, desired.effective(), false).plan,
             )
         };
         self.without_machine = planned.without_machine;
@@ -431,7 +432,7 @@ impl<F: NodeManager> Reconciler<F> {
         if applied.inventory != transition.desired.inventory {
             // Handlers that were added or removed meanwhile still have to be applied to the current placement.
             self.retry_at = Some(Instant::now());
-        } else if applied.placement == transition.desired.placement {
+        } else if applied.placement == *transition.desired.effective() {
             // A node could not be restarted. The home node serves its handlers until it can.
             self.retry_at = Some(Instant::now() + RETRY_PAUSE);
         }

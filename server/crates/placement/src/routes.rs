@@ -24,6 +24,8 @@ pub struct Inventory {
     pub files: Vec<FileRoute>,
     /// Handlers that the user stopped. They keep their places.
     pub stopped: Vec<HandlerName>,
+    /// The participants of all labs, deployed or not. In the mode `apart`, each of these groups shares a node.
+    pub participants: Vec<Vec<HandlerName>>,
     /// Providers of each interface.
     pub interfaces: Vec<InterfaceRoute>,
     /// Providers of edges that do not use the interface's first provider.

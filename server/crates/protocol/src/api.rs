@@ -26,6 +26,7 @@ pub mod faults;
 pub mod handlers;
 pub mod heatmap;
 pub mod history;
+pub mod lessons;
 pub mod load_requests;
 pub mod load_runs;
 pub mod load_tests;

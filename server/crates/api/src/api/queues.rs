@@ -37,6 +37,9 @@ pub(super) async fn pause(
     JsonBody(request): JsonBody<Paused>,
 ) -> JsonResult<Paused> {
     if app.queues.pause(&queue, request.paused).await? {
+        if app.queues.end_leased_pauses(&queue) {
+            app.consumers.routes_changed();
+        }
         Ok(Json(request))
     } else if app.queues.contains(&queue) {
         Err(ApiError::invalid(format!(

@@ -23,13 +23,14 @@ const HARMLESS: &[&Route] = &[
     &endpoints::RENEW_EXPERIMENT.route,
     &endpoints::SET_OVERLAY.route,
     &endpoints::END_EXPERIMENT.route,
+    &endpoints::RENEW_LESSON.route,
     &endpoints::CREATE_MACHINE_TOKEN.route,
     &endpoints::REVOKE_MACHINE_TOKEN.route,
     &endpoints::CREATE_TOKEN.route,
     &endpoints::REVOKE_TOKEN.route,
 ];
 
-/// Routes whose change is noted where it takes effect: by the task of the lease, or before a fault is injected.
+/// Routes whose change is noted where it takes effect: by the task of a lease, or before a fault is injected.
 const NOTED_ELSEWHERE: &[&Route] = &[
     &endpoints::DEPLOY_HANDLER.route,
     &endpoints::DEPLOY_HANDLERS.route,
@@ -38,6 +39,7 @@ const NOTED_ELSEWHERE: &[&Route] = &[
     &endpoints::START_HANDLER.route,
     &endpoints::DEPLOY_LAB.route,
     &endpoints::DELETE_LAB.route,
+    &endpoints::END_LESSON.route,
     &endpoints::START_CANARY.route,
     &endpoints::PROMOTE_CANARY.route,
     &endpoints::ROLL_BACK_CANARY.route,
@@ -57,6 +59,10 @@ const REQUESTS: &[&Route] = &[
 /// The words for a change. `{name}` is that parameter of the path.
 const CHANGES: &[(&Route, &str)] = &[
     (&endpoints::PLACE.route, "the placement was changed"),
+    (
+        &endpoints::CHANGE_LESSON.route,
+        "the tour or a lab changed the node",
+    ),
     (&endpoints::SCALE.route, "the number of replicas was changed"),
     (&endpoints::DRAIN_NODE.route, "node `{name}` was drained"),
     (&endpoints::KILL_NODE.route, "node `{name}` was killed"),

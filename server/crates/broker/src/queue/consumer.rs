@@ -301,7 +301,7 @@ impl QueueConsumer {
     fn capacity(&self) -> usize {
         let AttemptContext { queues, queue, .. } = &*self.context;
         // A change of the handlers wakes a blocked queue.
-        if self.paused_until.is_some() || queues.is_blocked(queue) {
+        if self.paused_until.is_some() || queues.is_blocked(queue) || queues.is_paused_by_lesson(queue) {
             return 0;
         }
         // While the handler is unavailable, a single attempt is enough to detect its return.

@@ -414,9 +414,10 @@ impl Queues {
                 .as_ref()
                 .or(watched)
                 .map_or(options.tries, |watched| watched.tries),
-            paused: moving
-                .and_then(|moving| moving.paused)
-                .unwrap_or_else(|| watched.is_some_and(|watched| watched.paused)),
+            paused: self.is_paused_by_lesson(name)
+                || moving
+                    .and_then(|moving| moving.paused)
+                    .unwrap_or_else(|| watched.is_some_and(|watched| watched.paused)),
             without_consumer: consumer_problem.is_some(),
             consumer_problem,
             handler: self.settings().handler(name).cloned(),

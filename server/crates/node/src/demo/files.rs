@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{anyhow, bail};
 use cleave_common::atomic_file;
 use cleave_common::document::{Backup, Declaration, Document, Format, SetAside, decode_lines, encode_lines};
+use cleave_protocol::HandlerName;
 use cleave_protocol::api::load_tests::SCENARIO_FILE;
 use cleave_protocol::format::noun;
 
@@ -93,6 +94,18 @@ fn install_in(data: &Path, folder: &Path, files: &[Component]) -> anyhow::Result
         CHECKSUMS.write(data, &after)?;
     }
     Ok(modified)
+}
+
+/// Returns the files of those handlers that a demo has installed, and that the user has not changed or deleted.
+pub(crate) fn unchanged_handlers(data: &Path, names: &[HandlerName]) -> Vec<PathBuf> {
+    let checksums = CHECKSUMS.read(data).unwrap_or_default();
+    let unchanged = names.iter().filter_map(|name| {
+        let file = format!("{name}.wasm");
+        let path = data.join("handlers").join(&file);
+        let hash = blake3::hash(&fs::read(&path).ok()?).to_hex();
+        (checksums.get(&file)? == hash.as_str()).then_some(path)
+    });
+    unchanged.collect()
 }
 
 /// Writes a demo as a project. `cleave up` finds its files if it is started in `directory`.

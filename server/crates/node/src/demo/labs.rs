@@ -7,7 +7,6 @@ use std::path::Path;
 use cleave_embedded as embedded;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::handlers::Lab;
-use cleave_protocol::api::placement::{Mode, Placement};
 
 use super::content::Component;
 use super::install;
@@ -137,21 +136,15 @@ pub(super) fn deployed(data: &Path) -> Vec<Component> {
     components(|_, file| data.join("handlers").join(file).exists())
 }
 
-/// Returns the requested placement. In the mode `apart`, a role has at most [`PROCESSES_MAX`] processes.
-pub(super) fn placement(requested: Placement) -> Placement {
-    if requested.mode != Mode::Apart {
-        return requested;
-    }
+/// Returns which of these participants share a process in the mode `apart`. A role has at most [`PROCESSES_MAX`].
+pub(crate) fn processes(participants: &BTreeSet<HandlerName>) -> Vec<Vec<HandlerName>> {
     let groups = ROLES.iter().flat_map(|role| {
-        let names = role.names();
+        let mut names = role.names();
         let size = names.len().div_ceil(PROCESSES_MAX);
+        names.retain(|name| participants.contains(name));
         names.chunks(size).map(<[_]>::to_vec).collect::<Vec<_>>()
     });
-    Placement {
-        mode: Mode::Groups,
-        groups: groups.collect(),
-        ..requested
-    }
+    groups.collect()
 }
 
 /// Returns the participants that are wanted, by their lab and file name. Components that are not embedded are left out.
@@ -258,17 +251,13 @@ mod tests {
 
     #[test]
     fn fifty_participants_share_ten_processes() {
-        let apart = Placement {
-            mode: Mode::Apart,
-            ..Placement::default()
-        };
-        let groups = placement(apart).groups;
+        let groups = processes(&list().into_iter().flat_map(|lab| lab.handlers).collect());
         let of = |name: &str| {
             let mut sizes = groups.iter().filter(|group| group[0].as_str().starts_with(name));
             (sizes.clone().count(), sizes.all(|group| group.len() == 5))
         };
         assert_eq!(of("gossip"), (10, true));
         assert_eq!(of("raft"), (5, false));
-        assert_eq!(placement(Placement::default()), Placement::default());
+        assert!(processes(&BTreeSet::new()).is_empty());
     }
 }

@@ -1,10 +1,13 @@
 //! Delivery of edges: the rules of `cleave.toml`, and changes to them while Cleave runs.
+//!
+//! The edges that lessons have queued lie over these rules, and never change them.
 
 use std::collections::BTreeMap;
 
 use cleave_call::rejection::Rejection;
 use cleave_config::{EdgeName, EdgeRule, Problem, known_edges};
 use cleave_protocol::api::edges::Delivery;
+use cleave_protocol::api::lessons::LessonNumber;
 use cleave_protocol::{EdgePattern, HandlerName, InterfaceName, InvalidInput, KnownEdge, invalid};
 
 use super::Handlers;
@@ -14,6 +17,12 @@ use crate::queued_edges;
 struct EdgeDelivery {
     edge: EdgeName,
     import: InterfaceName,
+}
+
+/// An edge that is queued until its lesson ends.
+pub(super) struct LeasedEdge {
+    lesson: LessonNumber,
+    delivery: EdgeDelivery,
 }
 
 impl Handlers {
@@ -34,7 +43,55 @@ impl Handlers {
 
     /// Returns the current rules of all edges that have one.
     pub(crate) fn edge_rules(&self) -> BTreeMap<EdgeName, EdgeRule> {
-        self.edge_rules.read().clone()
+        let mut rules = self.edge_rules.read().clone();
+        for LeasedEdge { delivery, .. } in self.leased_edges.lock().iter() {
+            // The operator has set it since.
+            if !has_policy(&rules, delivery) {
+                set_via(&mut rules, &delivery.edge, &delivery.import, Delivery::Queue);
+            }
+        }
+        rules
+    }
+
+    /// Queues an edge for a lesson, unless the operator's rule does so.
+    pub(crate) fn lease_edge(&self, lesson: LessonNumber, edge: &EdgePattern) -> Result<(), Rejection> {
+        let delivery = self.check_delivery(edge, Delivery::Queue)?;
+        if is_queued(&self.edge_rules.read(), &delivery.edge.caller, &delivery.import) {
+            return Ok(());
+        }
+
+        let mut leased = self.leased_edges.lock();
+        leased.retain(|known| known.lesson != lesson || !known.delivery.is_same_edge(&delivery));
+        leased.push(LeasedEdge { lesson, delivery });
+        drop(leased);
+        self.notify_delivery();
+        Ok(())
+    }
+
+    /// Returns true if a lesson has queued an edge.
+    pub(crate) fn has_leased_edge(&self, lesson: LessonNumber) -> bool {
+        self.leased_edges.lock().iter().any(|edge| edge.lesson == lesson)
+    }
+
+    /// Gives the edges of a lesson the operator's delivery again. Messages that wait are still delivered.
+    pub(crate) fn end_leased_edges(&self, lesson: LessonNumber) {
+        self.remove_leased_edges(|edge| edge.lesson == lesson);
+    }
+
+    fn remove_leased_edges(&self, is_selected: impl Fn(&LeasedEdge) -> bool) {
+        let count = self
+            .leased_edges
+            .lock()
+            .extract_if(.., |edge| is_selected(edge))
+            .count();
+        if count > 0 {
+            self.notify_delivery();
+        }
+    }
+
+    fn notify_delivery(&self) {
+        self.notify_changed();
+        self.switched.notify_one();
     }
 
     /// Returns the rules with the deliveries of an experiment's side.
@@ -63,19 +120,24 @@ impl Handlers {
 
     /// Returns true if a handler's calls to an interface go through a queue.
     pub(super) fn is_queued(&self, caller: &HandlerName, interface: &InterfaceName) -> bool {
-        let rules = self.edge_rules.read();
-        EdgeName::find_rule(&rules, caller, interface).is_some_and(|(_, rule)| rule.via == Delivery::Queue)
+        let is_import =
+            |edge: &LeasedEdge| edge.delivery.edge.caller == *caller && edge.delivery.import == *interface;
+        let is_leased = self.leased_edges.lock().iter().any(is_import);
+        if is_leased {
+            return is_queued(&self.edge_rules(), caller, interface);
+        }
+        is_queued(&self.edge_rules.read(), caller, interface)
     }
 
-    /// Changes the delivery of an edge until the home node restarts. Messages that already wait are delivered when the
-    /// edge is queued again.
+    /// Changes the delivery of an edge until the node restarts, also if a lesson has queued it.
     pub(crate) fn set_delivery(&self, edge: &EdgePattern, via: Delivery) -> Result<(), Rejection> {
-        let EdgeDelivery { edge, import } = self.check_delivery(edge, via)?;
-        if set_via(&mut self.edge_rules.write(), &edge, &import, via) {
+        let delivery = self.check_delivery(edge, via)?;
+        let EdgeDelivery { edge, import } = &delivery;
+        if set_via(&mut self.edge_rules.write(), edge, import, via) {
             tracing::info!(edge = %edge, "calls of `{edge}` now use a {}", via.as_str());
-            self.notify_changed();
-            self.switched.notify_one();
+            self.notify_delivery();
         }
+        self.remove_leased_edges(|leased| leased.delivery.is_same_edge(&delivery));
         Ok(())
     }
 
@@ -84,14 +146,28 @@ impl Handlers {
         let edge = edge.only_name(&self.known_edges()).map_err(rejection)?;
         let import = queued_edges::check(self, &edge, via).map_err(rejection)?;
 
-        let rules = self.edge_rules();
-        let applied = EdgeName::find_rule(&rules, &edge.caller, &import);
-        if via == Delivery::Queue && applied.is_some_and(|(_, rule)| !rule.policy.is_empty()) {
-            let reason = format!("`{edge}` has a policy, which queued calls cannot have");
+        let delivery = EdgeDelivery { edge, import };
+        if via == Delivery::Queue && has_policy(&self.edge_rules.read(), &delivery) {
+            let reason = format!("`{}` has a policy, which queued calls cannot have", delivery.edge);
             return Err(Rejection::new(reason, "remove it with `cleave policy rm`"));
         }
-        Ok(EdgeDelivery { edge, import })
+        Ok(delivery)
     }
+}
+
+impl EdgeDelivery {
+    fn is_same_edge(&self, other: &Self) -> bool {
+        self.edge.caller == other.edge.caller && self.import == other.import
+    }
+}
+
+fn is_queued(rules: &BTreeMap<EdgeName, EdgeRule>, caller: &HandlerName, interface: &InterfaceName) -> bool {
+    EdgeName::find_rule(rules, caller, interface).is_some_and(|(_, rule)| rule.via == Delivery::Queue)
+}
+
+fn has_policy(rules: &BTreeMap<EdgeName, EdgeRule>, delivery: &EdgeDelivery) -> bool {
+    let applied = EdgeName::find_rule(rules, &delivery.edge.caller, &delivery.import);
+    applied.is_some_and(|(_, rule)| !rule.policy.is_empty())
 }
 
 /// Changes the delivery in the rule that applies to an import, or adds a rule. Returns true if the delivery changed.

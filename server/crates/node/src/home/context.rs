@@ -8,6 +8,7 @@ use cleave_api::experiments::Experiments;
 use cleave_api::load_tests::LoadTests;
 
 use super::Home;
+use super::lessons::Lessons;
 use super::sides::HomeSides;
 
 impl Home {
@@ -52,6 +53,11 @@ impl Home {
         recent_requests: Arc<RecentRequests>,
     ) -> Arc<cleave_api::Context> {
         let project = self.config.resolve_path(Path::new(""));
+        let experiments = Arc::new(Experiments::new(
+            Arc::new(HomeSides::new(self, ingress)),
+            self.placement.routed(),
+            &self.listener_tasks,
+        ));
 
         Arc::new(cleave_api::Context {
             policies: Arc::clone(&self.policies) as _,
@@ -67,11 +73,8 @@ impl Home {
                 self.clock.clone(),
                 self.listener_tasks.clone(),
             ),
-            experiments: Experiments::new(
-                Arc::new(HomeSides::new(self, ingress)),
-                self.placement.routed(),
-                &self.listener_tasks,
-            ),
+            lessons: Arc::new(Lessons::new(self, &experiments)),
+            experiments,
             call_tokens: Arc::clone(&ingress.call_tokens),
             recent_requests,
             ingress_routes: self.ingress_routes.clone(),

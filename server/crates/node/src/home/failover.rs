@@ -120,14 +120,14 @@ impl Home {
     }
 }
 
-/// Stores each requested placement for the next home node. That of `cleave.toml` is not stored, so that changes of the
+/// Stores each placement of the operator for the next home node. That of `cleave.toml` is not stored, so that changes of the
 /// file have an effect.
 async fn store_placement(placement: PlacementController, store: ClusterStore) {
     let mut changes = placement.changes();
     loop {
         changes.borrow_and_update();
-        let status = placement.status();
-        let requested = Some(status.desired.clone()).filter(|placement| *placement != status.file);
+        let file = placement.status().file;
+        let requested = Some(placement.of_operator()).filter(|placement| *placement != file);
         let change = |data: &mut ClusterData| {
             data.placement = requested.clone();
             Ok(())

@@ -11,6 +11,7 @@ use cleave_protocol::HandlerName;
 use super::Home;
 use super::canaries::add_canaries;
 use crate::affinity::resolve_affinities;
+use crate::demo::labs;
 use crate::former_names;
 use crate::handler_files::HandlerFiles;
 use crate::handlers::PROVIDERS;
@@ -143,6 +144,7 @@ impl Home {
         edges.retain(|edge| edge.callee.is_some());
         let mut inventory = Inventory {
             edges,
+            participants: labs::processes(&self.config.lab_handlers),
             affinities: affinities.routes,
             queued: queued.edges,
             edge_timeouts: edge_timeouts(&self.handlers, &rules),

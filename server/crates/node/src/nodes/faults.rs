@@ -9,8 +9,9 @@ use cleave_call::faults::Faults;
 use cleave_placement::Child;
 use cleave_protocol::api::event_log::EventKind;
 use cleave_protocol::api::faults::HandlerFault;
+use cleave_protocol::api::lessons::LessonNumber;
 use cleave_protocol::control::{Control, NodeRoute};
-use cleave_protocol::{HandlerName, NodeName};
+use cleave_protocol::{HandlerName, InvalidInput, NodeName, invalid};
 use cleave_transport::ControlMessage;
 use tokio_util::sync::DropGuard;
 
@@ -36,6 +37,37 @@ impl NodeRegistry {
     pub(crate) async fn set_faults(self: &Arc<Self>, new: Vec<HandlerFault>) {
         self.note_fault();
         let replaced = self.faults().set(new.clone());
+        self.start_faults(new, replaced).await;
+    }
+
+    /// Injects faults of a lesson, unless one would replace a fault of the operator.
+    pub(crate) async fn lease_faults(
+        self: &Arc<Self>,
+        lesson: LessonNumber,
+        new: Vec<HandlerFault>,
+    ) -> Result<(), InvalidInput> {
+        self.note_fault();
+        let replaced = self.faults().set_leased(lesson, new.clone()).map_err(|kept| {
+            invalid!(
+                "`{}` already has a fault that no lab has injected; end that first",
+                kept.target()
+            )
+        })?;
+        self.start_faults(new, replaced).await;
+        Ok(())
+    }
+
+    /// Ends the selected faults of a lesson on all nodes.
+    pub(crate) async fn end_leased_faults(
+        self: &Arc<Self>,
+        lesson: LessonNumber,
+        is_selected: impl Fn(&HandlerFault) -> bool,
+    ) {
+        let ended = self.faults().remove_leased(lesson, is_selected);
+        self.publish_end("removed", ended).await;
+    }
+
+    async fn start_faults(self: &Arc<Self>, new: Vec<HandlerFault>, replaced: Vec<HandlerFault>) {
         self.log_faults(EventKind::FaultEnded, &replaced, |fault| {
             format!("{}: replaced", fault.fault)
         });
@@ -144,6 +176,11 @@ impl NodeRegistry {
         is_over: impl Fn(&HandlerFault, Instant) -> bool,
     ) -> usize {
         let ended = self.faults().remove(is_over);
+        self.publish_end(reason, ended).await
+    }
+
+    /// Logs faults that have ended, and ends them on the other nodes. Returns their number.
+    async fn publish_end(self: &Arc<Self>, reason: &str, ended: Vec<HandlerFault>) -> usize {
         self.log_faults(EventKind::FaultEnded, &ended, |fault| {
             format!("{}: {reason}", fault.fault)
         });

@@ -35,7 +35,8 @@ impl<F: NodeManager> Reconciler<F> {
         let omissions = transition.omissions.into_iter().chain(transition.waiting);
         self.record_omissions(omissions.collect(), failed, &load_failures);
         let is_halfway = !transition.to_restart.is_empty();
-        if transition.placement == transition.desired.placement && self.omissions.is_none() && !is_halfway {
+        if transition.placement == *transition.desired.effective() && self.omissions.is_none() && !is_halfway
+        {
             self.aborted = None;
         }
         let generation = match &self.applied {

@@ -32,7 +32,7 @@ pub(super) struct DesiredNodes {
 
 impl DesiredNodes {
     pub(super) fn new(desired: &DesiredState, plan: &Plan) -> Self {
-        let placement = &desired.placement;
+        let placement = desired.effective();
         let mut notes = plan::warnings(placement, plan);
         notes.extend(ineffective_settings(placement, plan, &desired.inventory));
         notes.extend(machines::notes(placement, plan, &desired.machines));
@@ -74,7 +74,9 @@ impl<F: NodeManager> Reconciler<F> {
         may_move: bool,
     ) -> PlannedNodes {
         let children_max = desired.machines.children_max();
-        let (plan, refused) = plan::plan_best_effort(placement, &desired.members(), children_max);
+        let members = desired.members();
+        let (plan, refused) =
+            plan::plan_best_effort(&desired.for_planning(placement, &members), &members, children_max);
         let is_startable = |name: &&NodeName| {
             let machine = name.machine().unwrap_or_else(MachineName::home);
             desired.machines.contains(&machine)

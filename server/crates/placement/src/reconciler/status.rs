@@ -54,7 +54,7 @@ impl<F: NodeManager> Reconciler<F> {
             let next = PlacementStatus {
                 generation: desired.generation,
                 actual_generation,
-                desired: desired.placement,
+                desired: desired.effective().clone(),
                 actual: self
                     .applied
                     .as_ref()

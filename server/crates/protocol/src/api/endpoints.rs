@@ -100,7 +100,7 @@ endpoints! {
     /// Lists the labs that this node can run. Only `cleave demo` has labs.
     LABS: GET "/labs", View => Page<handlers::Lab>;
     /// Deploys the participants of a lab. Responds before they serve.
-    DEPLOY_LAB: PUT "/labs/{name}", Admin => ();
+    DEPLOY_LAB: PUT "/labs/{name}", Admin, query lessons::LabQuery => ();
     /// Removes the participants of a lab.
     DELETE_LAB: DELETE "/labs/{name}", Admin => ();
 
@@ -330,6 +330,14 @@ endpoints! {
         => side_figures::SideFigures;
     /// Ends a lease, and responds when the processes of its sides have ended.
     END_EXPERIMENT: DELETE "/experiments/{id}", Operate => experiments::Experiment;
+
+    ["Lessons"]
+    /// Begins or renews the lease of the tour or of labs. The client chooses its id.
+    RENEW_LESSON: PUT "/lessons/{id}", Operate, body lessons::LessonRenewal => lessons::Lesson;
+    /// Changes the node until the lesson ends.
+    CHANGE_LESSON: POST "/lessons/{id}/changes", Operate, body lessons::LessonChange => lessons::Lesson;
+    /// Ends a lesson with all its changes, unless it has ended.
+    END_LESSON: DELETE "/lessons/{id}", Operate => ();
 
     ["Machines"]
     /// Lists the machines of the cluster.
