@@ -98,7 +98,7 @@ impl PlaceArgs {
             },
             Some(named) => named,
             None if options.is_empty() && self.split.is_empty() => return Ok(None),
-            None => current.desired.clone(),
+            None => current.of_operator().clone(),
         };
         if !self.split.is_empty() {
             let deployment = Deployment::read(&self.remote.client()).await?;
@@ -122,7 +122,7 @@ pub(super) async fn run(args: &PlaceArgs) -> Result<(), Error> {
         // Without the field, the node would keep the settings of edges.
         let mut body = serde_json::json!(placement);
         body["edges"] = serde_json::json!(placement.edges);
-        let before = status.desired.edges.clone();
+        let before = status.of_operator().edges.clone();
         status = apply_and_wait(&args.remote, &endpoints::PLACE.cast(), &body, args.timeout).await?;
         for (edge, options) in before
             .iter()

@@ -105,6 +105,7 @@ mod tests {
             desired: placement.clone(),
             actual: placement.clone(),
             settled: true,
+            after_tour: None,
             file: Placement::default(),
             handlers: members.iter().map(place).collect(),
             notes: plan::warnings(&placement, &plan),

@@ -30,7 +30,7 @@ impl Deployment {
 
         // The placement of the configuration can name handlers that are not deployed.
         let exists = |name: &&HandlerName| handlers.items.iter().any(|handler| handler.name == **name);
-        let mut placement = status.desired.clone();
+        let mut placement = status.of_operator().clone();
         let callers = placement.edges.keys().map(|edge| &edge.caller);
         let named = placement.groups.iter().flatten().chain(callers);
         let absent = named.filter(|name| !exists(name)).cloned().collect();

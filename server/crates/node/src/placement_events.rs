@@ -53,6 +53,7 @@ mod tests {
             desired: placement.clone(),
             actual: placement.clone(),
             settled: true,
+            after_tour: None,
             file: placement,
             handlers: std::collections::BTreeMap::new(),
             notes: Vec::new(),

@@ -13,7 +13,7 @@ use super::{DesiredState, Error, PlacementController};
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct LeasedPlacement {
     lesson: LessonNumber,
-    placement: Placement,
+    pub(crate) placement: Placement,
     /// Nodes that ran before the lesson's placement, and have not ended since.
     inherited: BTreeSet<NodeName>,
 }
@@ -32,11 +32,6 @@ impl DesiredState {
 }
 
 impl PlacementController {
-    /// Returns the operator's placement, also while that of a lesson applies.
-    pub fn of_operator(&self) -> Placement {
-        self.desired.borrow().placement.clone()
-    }
-
     /// Requests a placement for a lesson. If it is invalid, nothing changes.
     pub fn lease(&self, lesson: LessonNumber, mut placement: Placement) -> Result<Accepted, Error> {
         let places = self.status().handlers.into_values();

@@ -82,6 +82,11 @@ struct ConfiguredPlacement {
 impl DesiredState {
     /// Replaces the handlers, and takes the removed ones out of the placement.
     fn replace_handlers(&mut self, inventory: Inventory, removed: &BTreeSet<HandlerName>) {
+        if let Some(leased) = &mut self.leased {
+            leased.placement.remove_handlers(removed);
+            leased.placement.resolve_edges(&inventory.edges);
+        }
+
         let mut removed = removed;
         if let Some(configured) = &mut self.configured {
             configured.removed.extend(removed.iter().cloned());
@@ -225,6 +230,7 @@ impl PlacementController {
             desired: desired.placement.clone(),
             actual: Placement::default(),
             settled: false,
+            after_tour: None,
             file,
             handlers: Default::default(),
             notes: Vec::new(),
@@ -400,11 +406,12 @@ impl PlacementController {
             status.settled = false;
             status.error = None;
         }
-        if status.desired != desired.placement {
+        if status.desired != *desired.effective() {
             // A handler was removed, or has returned.
-            status.desired = desired.placement.clone();
+            status.desired = desired.effective().clone();
             status.settled = false;
         }
+        status.after_tour = desired.leased.is_some().then(|| desired.placement.clone());
         let is_seen = |name| status.handlers.get(name).is_some_and(|place| !place.is_stopped());
         if !desired
             .inventory

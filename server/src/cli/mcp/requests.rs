@@ -150,7 +150,7 @@ impl Requests {
         let placement = Placement {
             mode,
             groups,
-            ..current.desired.clone()
+            ..current.of_operator().clone()
         };
         let status = apply_and_wait(&self.remote, &endpoints::PLACE, &placement, PLACEMENT_TIMEOUT).await?;
         serde_json::to_value(&status).map_err(Error::failed)

@@ -235,7 +235,7 @@ impl Handlers {
             ));
         }
 
-        let has_replicas = || self.placement.of_operator().replicas.get(name) > Some(&1);
+        let has_replicas = || self.placement.status().of_operator().replicas.get(name) > Some(&1);
         if section.terms.grants.data_folder.is_some() && has_replicas() {
             return Err(Rejection::new(
                 "it has replicas, but only one instance can use a `data_folder`",

@@ -126,8 +126,8 @@ async fn store_placement(placement: PlacementController, store: ClusterStore) {
     let mut changes = placement.changes();
     loop {
         changes.borrow_and_update();
-        let file = placement.status().file;
-        let requested = Some(placement.of_operator()).filter(|placement| *placement != file);
+        let status = placement.status();
+        let requested = Some(status.of_operator().clone()).filter(|placement| *placement != status.file);
         let change = |data: &mut ClusterData| {
             data.placement = requested.clone();
             Ok(())

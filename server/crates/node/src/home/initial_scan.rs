@@ -142,7 +142,7 @@ impl Home {
         }
 
         let folder = self.handlers_folder();
-        let placement = self.placement.of_operator();
+        let placement = self.placement.status().of_operator().clone();
         let former = former_names::read(&self.data);
         self.config.unknown_handlers(&placement, &known, &former, &folder)
     }

@@ -51,7 +51,11 @@ fn places_of_stopped(desired: &DesiredState, running: &NodesByHandler) -> NodesB
     }
 
     let members = desired.machines.restrict(desired.inventory.known_members());
-    let (plan, _) = plan::plan_best_effort(&desired.placement, &members, usize::MAX);
+    let (plan, _) = plan::plan_best_effort(
+        &desired.for_planning(desired.effective(), &members),
+        &members,
+        usize::MAX,
+    );
     let plan = plan.in_side(desired.side);
     let place = |name: &HandlerName| {
         let node = plan.nodes.iter().find(|node| node.handlers.contains(name))?;

@@ -61,6 +61,8 @@ impl<F: NodeManager> Reconciler<F> {
                     .map(|applied| applied.placement.clone())
                     .unwrap_or_default(),
                 settled,
+                // The controller adds it.
+                after_tour: None,
                 file: status.file.clone(),
                 handlers,
                 notes: self.desired_nodes.notes.clone(),

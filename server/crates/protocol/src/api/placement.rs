@@ -273,6 +273,9 @@ pub struct PlacementStatus {
     pub actual: Placement,
     /// True if the desired placement is active and every handler runs.
     pub settled: bool,
+    /// The operator's placement, while `desired` is that of the tour. It applies again when the tour ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after_tour: Option<Placement>,
     /// Placement of `cleave.toml`, which applies again after a restart.
     pub file: Placement,
     /// Current and desired nodes by handler.
@@ -286,6 +289,13 @@ pub struct PlacementStatus {
     /// Reason why the last change failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+}
+
+impl PlacementStatus {
+    /// Returns the placement that the operator has requested. A change begins with it, so that it keeps nothing of the tour.
+    pub fn of_operator(&self) -> &Placement {
+        self.after_tour.as_ref().unwrap_or(&self.desired)
+    }
 }
 
 /// Current and desired nodes of a handler.

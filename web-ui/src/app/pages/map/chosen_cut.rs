@@ -118,7 +118,7 @@ impl CutChange {
     /// Returns `None` until the placement and the handlers are known.
     fn stage(self) -> Option<Stage> {
         let cut = self.cut.get_value();
-        let current = self.live.placement.map(|status| status.desired.clone())?;
+        let current = self.live.placement.map(|status| status.of_operator().clone())?;
         if cut::is_applied(&cut, &current) {
             return Some(Stage::Applied(self.before.get()));
         }

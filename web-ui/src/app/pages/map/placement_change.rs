@@ -71,10 +71,10 @@ impl ChangeState {
 fn plan(view: MapState, status: &PlacementStatus, change: &Move) -> Option<(MovePrediction, Placement)> {
     let before = map::places(status);
     let after = map::apply_move(&before, change)?;
-    let wanted = map::to_placement(&after, &status.desired);
+    let wanted = map::to_placement(&after, status.of_operator());
     let prediction = view.costs.with(|costs| {
         let edges = costs.ready().map_or(&[][..], |costs| &costs.edges);
-        MovePrediction::new(edges, before, after, status.desired.transport_options())
+        MovePrediction::new(edges, before, after, wanted.transport_options())
     });
     Some((prediction, wanted))
 }
@@ -95,7 +95,10 @@ pub fn prediction(view: MapState, change: &Move) -> String {
 pub fn apply_move(view: MapState, change: Move) {
     let planned = view.live.placement.with_untracked(|placement| {
         let status = placement.ready()?;
-        Some((untrack(|| plan(view, status, &change))?, status.desired.clone()))
+        Some((
+            untrack(|| plan(view, status, &change))?,
+            status.of_operator().clone(),
+        ))
     });
     let Some(((prediction, wanted), before)) = planned else {
         let text = format!("{} no longer exists", map::describe_move(&change));

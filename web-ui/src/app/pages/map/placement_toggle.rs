@@ -89,7 +89,7 @@ impl PlacementToggle {
                 aria-pressed=move || pressed().to_string()
                 disabled=waiting
                 on:click=move |_| {
-                    if !self.placement_matches(&|placement| placement.desired.mode == mode && placement.settled) {
+                    if !self.placement_matches(&|placement| placement.desired.mode == mode && placement.settled && placement.after_tour.is_none()) {
                         self.set_mode(mode);
                     }
                 }
@@ -105,10 +105,9 @@ impl PlacementToggle {
         self.requested.set(Some(mode));
         spawn_local(async move {
             // Keeps the transport options. The switch only changes which handlers share a node.
-            let transport = self
-                .live
-                .placement
-                .with_untracked(|placement| placement.ready().map(|now| now.desired.transport_options()));
+            let transport = self.live.placement.with_untracked(|placement| {
+                placement.ready().map(|now| now.of_operator().transport_options())
+            });
             let wanted = Placement {
                 mode,
                 ..Placement::default()

@@ -131,7 +131,7 @@ impl Home {
         let Ok(files) = tokio::task::spawn_blocking(move || unchanged_handlers(&data, &wanted)).await else {
             return;
         };
-        match self.remove_files(files).await {
+        match self.remove_files(&files).await {
             Ok(_) => self.leased_labs.forget(&self.data, &names),
             Err(error) => tracing::warn!("a lab cannot be removed: {error}"),
         }

@@ -150,6 +150,7 @@ fn placement_status(handler: &str, node: &str) -> PlacementStatus {
         desired: Placement::default(),
         actual: Placement::default(),
         settled: true,
+        after_tour: None,
         file: Placement::default(),
         handlers: BTreeMap::from([(HandlerName::parse(handler).unwrap(), place)]),
         notes: Vec::new(),
