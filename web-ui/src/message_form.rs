@@ -149,6 +149,8 @@ pub(crate) mod tests {
                 last_error: None,
                 trace: None,
                 attempt_trace: None,
+                delayed: false,
+                outcome: None,
                 priority: 0,
                 order_key: None,
             },

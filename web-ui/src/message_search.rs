@@ -25,12 +25,12 @@ pub const STATES: [(MessageState, &str); 4] = [
     (MessageState::Dead, "Dead"),
 ];
 
-/// Returns the number of messages in a state. Done messages are counted since the start.
+/// Returns the number of messages that the list of a state has.
 pub fn count_in_state(queue: &Queue, state: MessageState) -> u64 {
     match state {
         MessageState::Ready => queue.ready + queue.delayed,
         MessageState::Leased => queue.leased,
-        MessageState::Done => queue.done,
+        MessageState::Done => queue.kept_done,
         MessageState::Dead => queue.dead,
     }
 }
@@ -69,6 +69,7 @@ impl MessageSearch {
         let time = |ms: Option<u64>| ms.and_then(|ms| i64::try_from(ms).ok());
         MessageSelector {
             all: false,
+            counted: None,
             ids: None,
             state: self.state,
             delayed: None,

@@ -1,11 +1,12 @@
 //! Texts and figures of queues: what hinders them, long waits, weak guarantees, and the charts of the last hour.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
-use cleave_protocol::HandlerName;
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::handlers::{Handler, HandlerState};
-use cleave_protocol::api::queues::{Engine, Queue, QueueMinute};
+use cleave_protocol::api::queues::{Engine, Queue, QueueMinute, Topic};
+use cleave_protocol::{HandlerName, QueueName};
 
 use crate::{format, headlines};
 
@@ -43,6 +44,8 @@ pub fn obstacle(queue: &Queue) -> Option<Obstacle> {
             "no consumer",
             format!("Its messages are not processed: {problem}."),
         )
+    } else if let Some(failing) = queue.failing() {
+        ("failing", format!("Messages wait, because {failing}."))
     } else if is_full(queue) {
         (
             "full",
@@ -116,8 +119,31 @@ pub fn expected_wait_ms(queue: &Queue) -> Option<u64> {
     is_known.then(|| (queue.ready as f64 / queue.done_rate_per_s * 1e3) as u64)
 }
 
+/// Returns the offsets before `end` that a queue has not received from its topic. Fails if there are none.
+pub fn offsets_behind(topics: &[Topic], name: &QueueName, end: i64) -> Result<Range<i64>, String> {
+    let found = topics.iter().find_map(|topic| {
+        let subscriber = topic.queues.iter().find(|subscriber| subscriber.queue == *name)?;
+        Some((topic, subscriber.cursor))
+    });
+    let (topic, cursor) = found.ok_or("The queue has no topic.")?;
+
+    let offsets = cursor + 1..end.min(topic.last_offset + 1);
+    match &topic.problem {
+        Some(problem) => Err(problem.clone()),
+        None if offsets.is_empty() => Err("The queue has already received all messages.".to_owned()),
+        None => Ok(offsets),
+    }
+}
+
 /// Returns the title of the list: the most urgent fact.
 pub fn headline(list: &[Queue]) -> String {
+    let failing = list.iter().filter(|queue| queue.failures_in_row > 0).count() as u64;
+    if failing > 0 {
+        return format!(
+            "Deliveries fail in {}",
+            format::plural(failing, "queue", "queues")
+        );
+    }
     let dead: u64 = list.iter().map(|queue| queue.dead).sum();
     if dead > 0 {
         return format!("{} dead", format::plural(dead, "message is", "messages are"));
@@ -187,8 +213,6 @@ pub fn last_hour(history: &[QueueMinute], figure: fn(&QueueMinute) -> u64) -> Ve
 
 #[cfg(test)]
 mod tests {
-    use cleave_protocol::QueueName;
-
     use super::*;
 
     fn queue(name: &str) -> Queue {
@@ -200,6 +224,11 @@ mod tests {
             dead: 0,
             done: 0,
             failed_attempts: 0,
+            kept_done: 0,
+            refused_attempts: 0,
+            failures_in_row: 0,
+            last_failure: None,
+            oldest_ms: None,
             oldest_ready_ms: 0,
             enqueue_rate_per_s: 0.0,
             done_rate_per_s: 0.0,
@@ -214,6 +243,37 @@ mod tests {
             messages_max: 10,
             uncounted: false,
         }
+    }
+
+    #[test]
+    fn queue_whose_deliveries_fail_says_why() {
+        let mut failing = queue("mail");
+        failing.last_failure = Some(cleave_protocol::api::queues::DeliveryFailure {
+            ended_unix_ms: 0,
+            outcome: cleave_protocol::Outcome::Refused,
+            error: cleave_protocol::api::queues::LastError {
+                code: "overloaded".to_owned(),
+                message: "it is busy".to_owned(),
+            },
+        });
+        assert_eq!(obstacle(&failing), None, "a success has followed");
+
+        failing.failures_in_row = 3;
+        assert_eq!(
+            obstacle(&failing).unwrap().text,
+            "Messages wait, because the last 3 attempts did not succeed (refused: it is busy)."
+        );
+        assert_eq!(headline(&[queue("news"), failing]), "Deliveries fail in 1 queue");
+    }
+
+    #[test]
+    fn skip_ends_with_the_counted_messages() {
+        let topic = serde_json::json!({
+            "name": "news", "messages": 9, "last_offset": 9, "queues": [{"queue": "mail", "cursor": 7, "lag": 2}],
+        });
+        let topics = [serde_json::from_value(topic).unwrap()];
+        let behind = |end| offsets_behind(&topics, &queue("mail").name, end).ok();
+        assert_eq!([i64::MAX, 9, 8].map(behind), [Some(8..10), Some(8..9), None]);
     }
 
     fn engine(durability: &str) -> Engine {

@@ -327,7 +327,7 @@ fn via(transport: Transport, configured: Option<TransportOptions>) -> String {
 
 /// Returns the table of queues, with their obstacles below it.
 pub(super) fn queues(queues: &[Queue]) -> Table<'_, Queue> {
-    let table = Table::new(queues)
+    let mut table = Table::new(queues)
         .if_empty("no queues yet; a queue is created with its first message\n")
         .left("QUEUE", |queue| &queue.name)
         .right("READY", |queue| queue.figure(queue.ready.to_string()))
@@ -335,10 +335,13 @@ pub(super) fn queues(queues: &[Queue]) -> Table<'_, Queue> {
         .right("LEASED", |queue| queue.figure(queue.leased.to_string()))
         .right("DEAD", |queue| queue.figure(queue.dead.to_string()))
         .right("DONE", |queue| queue.done)
-        .right("FAILED", |queue| queue.failed_attempts)
-        .right("OLDEST", |queue| {
-            queue.figure(or_dash((queue.ready != 0).then(|| age(queue.oldest_ready_ms))))
-        })
+        .right("FAILED", |queue| queue.failed_attempts);
+    if queues.iter().any(|queue| queue.refused_attempts > 0) {
+        table = table.right("REFUSED", |queue| queue.refused_attempts);
+    }
+
+    let table = table
+        .right("OLDEST", |queue| queue.figure(or_dash(queue.oldest_ms.map(age))))
         .right("IN/S", |queue| format!("{:.1}", queue.enqueue_rate_per_s))
         .right("OUT/S", |queue| format!("{:.1}", queue.done_rate_per_s))
         .optional(&["IN/S", "OUT/S", "DONE", "ENGINE"])

@@ -152,6 +152,7 @@ impl Checker<'_> {
         self.send(&send, &json!([{"base64": "/w=="}, {"priority": 1}]));
         self.send(&endpoints::PAUSE_QUEUE.at("notes"), &json!({"paused": true}));
         self.send(&endpoints::COUNT_MESSAGES.at("notes"), &json!({"state": "ready"}));
+        self.send(&endpoints::SELECT_MESSAGES.at("notes"), &json!({"all": true}));
         self.send(
             &endpoints::EDIT_MESSAGE.at("notes").at(&id),
             &json!({"priority": 2}),

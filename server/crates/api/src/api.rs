@@ -196,6 +196,7 @@ fn queue_routes() -> Router<AppState> {
         .serve(endpoints::MESSAGE, messages::show)
         .serve(endpoints::EDIT_MESSAGE, edit::edit)
         .serve(endpoints::COUNT_MESSAGES, selection::count)
+        .serve(endpoints::SELECT_MESSAGES, selection::select)
         .serve(endpoints::RETRY_MESSAGES, selection::retry)
         .serve(endpoints::DELETE_MESSAGES, selection::delete)
         .0

@@ -10,6 +10,7 @@
 
 mod commit;
 mod consumer;
+mod counted;
 mod declared;
 mod dispatch;
 mod edge;
@@ -71,7 +72,7 @@ pub use engine_address::EngineAddress;
 pub use engines::OpenError;
 pub use import::{has_data, import_state};
 pub use listing::{HandlerProblem, QueueListing};
-pub use moves::{MoveError, StoredMove, mark_restored, stored_moves};
+pub use moves::{Action, MoveError, StoredMove, mark_restored, stored_moves};
 pub use propagation::BAGGAGE_HEADER;
 pub use receiver::Receiver;
 pub use schedule::{Destination, Schedule, ScheduleRunner, parse_cron, parse_time_zone};
@@ -129,6 +130,7 @@ struct Shared {
     starting_move: tokio::sync::Mutex<()>,
     sides: side::SideConsumers,
     leased_pauses: leased_pauses::LeasedPauses,
+    counted: Mutex<counted::CountedSets>,
 }
 
 /// A leased message. Its engine also settles it, even if the queue has moved to another one in the meantime.
@@ -198,6 +200,7 @@ impl Queues {
             starting_move: tokio::sync::Mutex::default(),
             sides: Mutex::default(),
             leased_pauses: Mutex::default(),
+            counted: Mutex::default(),
         };
         let queues = Self {
             shared: Arc::new(shared),

@@ -9,6 +9,7 @@ pub mod attention;
 pub mod calls;
 pub mod canaries;
 pub mod composition;
+mod delivery;
 pub mod dependents;
 pub mod deployment;
 pub mod diff;

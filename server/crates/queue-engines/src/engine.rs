@@ -52,6 +52,10 @@ pub struct QueueStatus {
     pub waiting: u64,
     pub leased: u64,
     pub dead: u64,
+    /// Done messages that are still kept.
+    pub done: u64,
+    /// Time at which the oldest ready, waiting or leased message was sent, in ms since the Unix epoch.
+    pub oldest_sent_ms: Option<i64>,
     /// Time from which the oldest ready message could be leased, in ms since the Unix epoch.
     pub oldest_ready_ms: Option<i64>,
 }
@@ -177,6 +181,9 @@ pub trait Engine: fmt::Debug + Send + Sync + 'static {
         after: MessageId,
         limit: u32,
     ) -> BoxFuture<'a, Result<Vec<MessageId>>>;
+
+    /// Returns the ids of all selected messages, newest first.
+    fn ids<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<Vec<MessageId>>>;
 
     /// Returns the number of selected messages.
     fn count<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>>;

@@ -267,6 +267,12 @@ impl Engine for PostgresEngine {
         )
     }
 
+    fn ids<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<Vec<MessageId>>> {
+        let selection = selection.clone();
+        let shared = Arc::clone(&self.shared);
+        self.tasks.run(async move { shared.selected(&selection).await })
+    }
+
     fn count<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
         let selection = selection.clone();
         self.tasks

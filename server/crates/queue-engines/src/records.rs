@@ -248,6 +248,11 @@ impl Engine for RecordEngine {
         self.run(|queues| async move { queues.ids_after(&queue, after, limit).await })
     }
 
+    fn ids<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<Vec<MessageId>>> {
+        let selection = selection.clone();
+        self.run(|queues| async move { queues.selected(&selection).await })
+    }
+
     fn count<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
         let selection = selection.clone();
         self.run(|queues| async move { queues.count(&selection).await })

@@ -260,6 +260,10 @@ impl Engine for RedisEngine {
         Box::pin(self.shared.ids_after(queue, after, limit))
     }
 
+    fn ids<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<Vec<MessageId>>> {
+        Box::pin(self.shared.ids(selection))
+    }
+
     fn count<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
         Box::pin(self.shared.count(selection))
     }

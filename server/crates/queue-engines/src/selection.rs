@@ -27,9 +27,8 @@ pub struct Selection {
     /// Start and end of the period in which the messages were sent, in ms since the Unix epoch. The end is exclusive.
     pub since_ms: Option<i64>,
     pub until_ms: Option<i64>,
-    /// Limits for the time from which the messages can be leased. The second one is inclusive.
-    pub due_after_ms: Option<i64>,
-    pub due_by_ms: Option<i64>,
+    /// With the state `Ready`: true selects the messages that [`crate::QueueStatus`] counts as waiting, and false the others.
+    pub delayed: Option<bool>,
 }
 
 impl Selection {
@@ -43,8 +42,7 @@ impl Selection {
             error: None,
             since_ms: None,
             until_ms: None,
-            due_after_ms: None,
-            due_by_ms: None,
+            delayed: None,
         }
     }
 

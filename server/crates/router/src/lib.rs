@@ -54,7 +54,7 @@ use decisions::NodeDecisions;
 use edge_policy::PolicyStage;
 use open_call::OpenCall;
 pub use replica::Target;
-use spans::{SpanFields, add_decision, close_span, mark_answered};
+use spans::{SpanFields, add_decision, close_span, is_unsent_delivery, mark_answered, mark_refused_delivery};
 use table::Route;
 pub use table::RouteTable;
 
@@ -276,6 +276,7 @@ impl Router {
 
     /// Records the span of a call that has failed before it had a target.
     fn unrouted(&self, call: &Call, entered: Instant, error: CallError) -> CallError {
+        let error = mark_refused_delivery(call, error);
         if call.trace.sampled || self.unrouted_spans.admits_failure() {
             self.record_standalone_span(SpanFields::from_call(call), None, entered, Err(&error));
         }
@@ -389,6 +390,9 @@ impl Router {
             }
             Err(mut error) => {
                 attempt.route.name_timeout(&mut error, call.deadline - entered);
+                if let Some(span) = span.take_if(|_| is_unsent_delivery(&call.caller, &error)) {
+                    span.discard();
+                }
                 match &mut span {
                     Some(span) => span.span_mut().status = (&error).into(),
                     None if counters.keeps_span(true, latency) => {

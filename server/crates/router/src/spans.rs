@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cleave_call::dispatch::{Call, Reply};
+use cleave_call::policy::did_not_run;
 use cleave_call::telemetry::{OpenSpan, fields};
 use cleave_protocol::span::{CONNECT_NS, CallerStages, Stages, Value};
 use cleave_protocol::{
@@ -83,6 +84,13 @@ impl Router {
             fault,
             decision,
         } = span_fields;
+        if outcome
+            .as_ref()
+            .is_err_and(|error| is_unsent_delivery(caller, error))
+        {
+            return;
+        }
+
         let name = Arc::from(function.to_string());
         let mut span = OpenSpan::begin_at(&self.recorder, trace, SpanKind::Client, caller, &name, entered);
         let record = span.span_mut();
@@ -106,6 +114,22 @@ impl Router {
             Err(error) => record.fail(error),
         }
         add_decision(&mut span, decision);
+    }
+}
+
+/// Returns true if a call delivers a message and has not left the router. It gets no span, because its queue repeats it
+/// without a limit, and shows the reason itself.
+pub(super) fn is_unsent_delivery(caller: &HandlerName, error: &CallError) -> bool {
+    error.unsent && *caller == HandlerName::queue()
+}
+
+/// Marks the refusal of a delivery that the router itself has decided, so that the queue records no span either.
+pub(super) fn mark_refused_delivery(call: &Call, error: CallError) -> CallError {
+    let callee = call.handler.as_ref().unwrap_or(&call.caller);
+    if call.caller == HandlerName::queue() && did_not_run(&error, callee) {
+        error.unsent()
+    } else {
+        error
     }
 }
 

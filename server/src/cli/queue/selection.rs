@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use cleave_protocol::QueueName;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::queues::{MessageQuery, MessageSelector, MessageState};
+use cleave_protocol::api::queues::{CountedMessages, MessageQuery, MessageSelector, MessageState};
 use cleave_protocol::format::{noun, plural};
 
 use crate::cli::Remote;
@@ -48,6 +48,7 @@ impl Conditions {
     fn select(&self, ids: &[i64], state: Option<MessageState>) -> MessageSelector {
         MessageSelector {
             all: false,
+            counted: None,
             ids: (!ids.is_empty()).then(|| ids.to_vec()),
             state,
             delayed: None,
@@ -59,7 +60,7 @@ impl Conditions {
     }
 }
 
-/// A state as lists show it. In the API, a delayed message is a ready one that is not due yet.
+/// A state as lists show it. In the API, a delayed message is a ready one with the mark `delayed`.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum ListedState {
     Ready,
@@ -185,12 +186,14 @@ pub(crate) struct PurgeArgs {
 
 pub(super) async fn retry(args: &RetryArgs) -> Result<(), Error> {
     let client = args.remote.client();
-    let request = args.conditions.select(&args.ids, Some(MessageState::Dead));
-    let needs_consent = args.ids.is_empty() && !args.yes && is_interactive();
-    if needs_consent {
-        let count = count(&client, &args.queue, &request).await?;
-        ask(count, &format!("of {} will be retried", args.queue))?;
+    let mut request = args.conditions.select(&args.ids, Some(MessageState::Dead));
+    let mut named = args.ids.len() as u64;
+    if args.ids.is_empty() && !args.yes && is_interactive() {
+        let counted = select(&client, &args.queue, &request).await?;
+        ask(counted.messages, &format!("of {} will be retried", args.queue))?;
+        (request, named) = (counted.selector(), counted.messages);
     }
+
     let retry = endpoints::RETRY_MESSAGES.at(&args.queue);
     let result = client.waiting(CHANGE_TIMEOUT).send(&retry, &request).await?;
     let text = match result.retried {
@@ -200,7 +203,7 @@ pub(super) async fn retry(args: &RetryArgs) -> Result<(), Error> {
             plural(retried, "message", "messages"),
             args.queue,
             noun(retried, "is", "are"),
-            others(&args.ids, retried)
+            others(named, retried)
         ),
     };
     args.remote.print(&result, &text)
@@ -214,23 +217,25 @@ pub(super) async fn delete(args: &DeleteArgs) -> Result<(), Error> {
             args.queue
         ));
     }
-    delete_selected(&args.queue, &request, args.yes, &args.remote).await
+    delete_selected(&args.queue, request, args.yes, &args.remote).await
 }
 
 pub(super) async fn purge(args: &PurgeArgs) -> Result<(), Error> {
     let request = args.filter.select(&[]).or_all();
-    delete_selected(&args.queue, &request, args.yes, &args.remote).await
+    delete_selected(&args.queue, request, args.yes, &args.remote).await
 }
 
 async fn delete_selected(
     queue: &QueueName,
-    request: &MessageSelector,
+    mut request: MessageSelector,
     has_consent: bool,
     remote: &Remote,
 ) -> Result<(), Error> {
     let client = remote.client();
+    let mut named = request.ids.as_ref().map_or(0, Vec::len) as u64;
     if request.ids.is_none() && !has_consent {
-        let count = count(&client, queue, request).await?;
+        let counted = select(&client, queue, &request).await?;
+        let count = counted.messages;
         if count > 0 && !is_interactive() {
             return Err(usage!(
                 "this deletes {} of {queue}; confirm it with `--yes`",
@@ -238,32 +243,35 @@ async fn delete_selected(
             ));
         }
         ask(count, &format!("of {queue} will be deleted"))?;
+        (request, named) = (counted.selector(), count);
     }
+
     let delete = endpoints::DELETE_MESSAGES.at(queue);
-    let deleted = client.waiting(CHANGE_TIMEOUT).send(&delete, request).await?;
+    let deleted = client.waiting(CHANGE_TIMEOUT).send(&delete, &request).await?;
     let text = match deleted.messages {
         0 => format!("no message of {queue} matches; nothing was deleted\n"),
         count => format!(
             "{} of {queue} deleted{}\n",
             plural(count, "message", "messages"),
-            others(request.ids.as_deref().unwrap_or_default(), count)
+            others(named, count)
         ),
     };
     remote.print(&deleted, &text)
 }
 
 /// Returns a remark if fewer messages were changed than named.
-fn others(ids: &[i64], changed: u64) -> &'static str {
-    if changed < ids.len() as u64 { "; the others do not match" } else { "" }
+fn others(named: u64, changed: u64) -> &'static str {
+    if changed < named { "; the others do not match" } else { "" }
 }
 
-async fn count(client: &Client, queue: &QueueName, request: &MessageSelector) -> Result<u64, Error> {
-    let count = endpoints::COUNT_MESSAGES.at(queue);
-    Ok(client
-        .waiting(CHANGE_TIMEOUT)
-        .send(&count, request)
-        .await?
-        .messages)
+/// Counts the messages for a question. Its answer applies only to them, also if there are none.
+async fn select(
+    client: &Client,
+    queue: &QueueName,
+    request: &MessageSelector,
+) -> Result<CountedMessages, Error> {
+    let select = endpoints::SELECT_MESSAGES.at(queue);
+    Ok(client.waiting(CHANGE_TIMEOUT).send(&select, request).await?)
 }
 
 /// Returns true if a person can read a question and answer it.

@@ -1,11 +1,10 @@
 //! `cleave queue show` and `peek`: lists messages, and shows one with its content, headers and failed attempts.
 
 use clap::Args;
-use cleave_common::clock::Clock;
 use cleave_common::text::escape;
-use cleave_protocol::QueueName;
 use cleave_protocol::api::queues::{Body, Message, MessageDetail, MessageQuery, MessageState};
 use cleave_protocol::api::{Page, endpoints};
+use cleave_protocol::{Outcome, QueueName};
 use serde_json::Value;
 
 use super::selection::MessageFilter;
@@ -72,7 +71,19 @@ pub(super) async fn show(args: &ShowArgs) -> Result<(), Error> {
     }
     let query = args.filter.query(args.limit, args.before);
     let page = list(&args.queue, &query, &args.remote).await?;
-    args.remote.print(&page, &messages(&page))
+    let mut text = messages(&page);
+    if !args.remote.json {
+        // A refused attempt leaves no error in its message, so only the queue knows why the messages wait.
+        let detail = args
+            .remote
+            .client()
+            .fetch(&endpoints::QUEUE.at(&args.queue))
+            .await?;
+        for obstacle in detail.queue.obstacles() {
+            text.push_str(&format!("{}: {}\n", args.queue, escape(&obstacle)));
+        }
+    }
+    args.remote.print(&page, &text)
 }
 
 pub(super) async fn peek(args: &PeekArgs) -> Result<(), Error> {
@@ -98,15 +109,22 @@ async fn show_message(queue: &QueueName, id: i64, remote: &Remote) -> Result<(),
 }
 
 fn messages(page: &Page<Message>) -> String {
-    let now_ms = Clock::system().unix_ms();
     let mut table = Table::new(&page.items)
         .if_empty("no messages\n")
         .right("ID", |message| message.id)
-        .left("STATE", |message| state(message, now_ms))
+        .left("STATE", state)
         .right("ATTEMPTS", |message| {
             format!("{}/{}", message.attempt, message.tries)
         })
         .right("SIZE", |message| size(message.body_bytes));
+    // The other outcomes follow from the state.
+    if page
+        .items
+        .iter()
+        .any(|message| message.outcome == Some(Outcome::Retried))
+    {
+        table = table.left("OUTCOME", |message| or_dash(message.outcome.map(Outcome::label)));
+    }
     if page.items.iter().any(|message| !message.function.is_empty()) {
         table = table.left("FUNCTION", |message| &message.function);
     }
@@ -130,12 +148,9 @@ fn content_or_error(message: &Message) -> String {
     }
 }
 
-/// Returns the state of a message. One that waits for a delay or its next attempt is `delayed`, as in lists of queues.
-fn state(message: &Message, now_ms: i64) -> String {
-    match message.state {
-        MessageState::Ready if message.due_unix_ms > now_ms => "delayed".to_owned(),
-        state => state.as_str().to_owned(),
-    }
+/// Returns the state of a message. It is `delayed` if lists of queues count it so.
+fn state(message: &Message) -> &'static str {
+    if message.delayed { "delayed" } else { message.state.as_str() }
 }
 
 /// Formats a message. Its content is last, because it can have any number of lines.
@@ -145,7 +160,7 @@ fn message(detail: &MessageDetail) -> String {
         "message {} of {}: {}, {} of {} attempts\n\n",
         message.id,
         message.queue,
-        state(message, Clock::system().unix_ms()),
+        state(message),
         message.attempt,
         message.tries
     );
@@ -160,6 +175,10 @@ fn message(detail: &MessageDetail) -> String {
         (
             "function",
             Some(message.function.clone()).filter(|function| !function.is_empty()),
+        ),
+        (
+            "outcome",
+            message.outcome.map(|outcome| outcome.label().to_owned()),
         ),
         ("sender", Some(detail.caller.to_string())),
         ("sent", Some(time(message.enqueued_unix_ms))),
@@ -202,6 +221,7 @@ fn attempts(detail: &MessageDetail) -> String {
         .left("TRACE", |attempt| {
             or_dash(attempt.trace.as_ref().map(|link| link.trace_id))
         })
+        .left("OUTCOME", |attempt| attempt.error.outcome().label())
         .left("ERROR", |attempt| {
             format!("{}: {}", attempt.error.code, attempt.error.message)
         })
@@ -232,6 +252,8 @@ mod tests {
                 last_error: None,
                 trace: None,
                 attempt_trace: None,
+                delayed: false,
+                outcome: Some(Outcome::Dead),
                 priority: 0,
                 order_key: Some("a\nb".into()),
             },
@@ -250,9 +272,10 @@ mod tests {
         let text = message(&detail);
         for part in [
             "message 17 of news: dead, 1 of 1 attempts\n",
+            "outcome       dead\n",
             "order key     a\\nb\n",
             "x\\u{1b}  1\\r\n",
-            "1970-01-01T00:00:01.000Z  -      err: no route\n",
+            "1970-01-01T00:00:01.000Z  -      returned an error  err: no route\n",
         ] {
             assert!(text.contains(part), "{part:?} is not in:\n{text}");
         }

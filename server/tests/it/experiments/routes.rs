@@ -53,6 +53,7 @@ const REQUESTS: &str = r#"
     PUT /queues/notes/paused {"paused":true} => queue `notes` was paused
     PATCH /queues/notes/messages/1 {"priority":2} => /messages/1
     POST /queues/notes/messages/count {"all":true} => harmless
+    POST /queues/notes/messages/select {"all":true} => harmless
     POST /queues/notes/messages/retry {"all":true} => /messages/retry
     POST /queues/notes/messages/delete {"all":true} => /messages/delete
     POST /queues/reader/replay "earliest" => /reader/replay

@@ -21,6 +21,7 @@ const MAY_DIFFER: &[(&str, &[&str])] = &[
         &[
             "/items/done",
             "/items/enqueue_rate_per_s",
+            "/items/oldest_ms",
             "/items/oldest_ready_ms",
         ],
     ),

@@ -1,24 +1,32 @@
 //! Button that asks for confirmation in place, for actions that cannot be undone.
 //!
-//! The question gets the focus on its harmless answer. Escape cancels.
+//! The question gets the focus on its harmless answer. Escape cancels. A question carries its subject, and the action
+//! gets only that. So it cannot affect what has come or was chosen while the question was open.
 
 use leptos::html;
 use leptos::prelude::*;
 
 use super::prose;
 
-/// Question of a button, with its error.
-#[derive(Clone, Copy, Default)]
-pub struct Question {
-    /// Effect of the action. The question is shown while there is one.
-    warning: RwSignal<Option<String>>,
+/// Question of a button about a subject `T`, with its error.
+pub struct Question<T> {
+    /// Effect of the action, and its subject. The question is shown while there is one.
+    asked: RwSignal<Option<(String, T)>>,
     error: RwSignal<Option<String>>,
 }
 
-impl Question {
+impl<T> Clone for Question<T> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<T> Copy for Question<T> {}
+
+impl<T: Send + Sync + 'static> Question<T> {
     /// Asks for confirmation. Does nothing if the button is gone.
-    pub fn ask(self, warning: String) {
-        let _ = self.warning.try_set(Some(warning));
+    pub fn ask(self, warning: String, subject: T) {
+        let _ = self.asked.try_set(Some((warning, subject)));
     }
 
     /// Shows why there is nothing to confirm. Does nothing if the button is gone.
@@ -27,24 +35,32 @@ impl Question {
     }
 }
 
-/// Returns the button. `warning` is evaluated when the button asks. `act` writes errors to its signal.
+/// Returns a button whose subject never changes. `warning` is evaluated when the button asks. `act` writes errors to its signal.
 pub fn button(
     label: &'static str,
     action: &'static str,
     warning: impl Fn() -> String + Send + Sync + 'static,
     act: impl Fn(RwSignal<Option<String>>) + Clone + Send + Sync + 'static,
 ) -> AnyView {
-    button_after(label, action, move |question| question.ask(warning()), act)
+    button_about(
+        label,
+        action,
+        move |question| question.ask(warning(), ()),
+        move |(), error| act(error),
+    )
 }
 
-/// Like [`button`], for a warning that needs a request. `prepare` runs when the button is pressed, and answers later.
-pub fn button_after(
+/// Like [`button`], for a subject that can change. `prepare` runs when the button is pressed, and can ask later.
+pub fn button_about<T: Clone + Send + Sync + 'static>(
     label: &'static str,
     action: &'static str,
-    prepare: impl Fn(Question) + Send + Sync + 'static,
-    act: impl Fn(RwSignal<Option<String>>) + Clone + Send + Sync + 'static,
+    prepare: impl Fn(Question<T>) + Send + Sync + 'static,
+    act: impl Fn(T, RwSignal<Option<String>>) + Clone + Send + Sync + 'static,
 ) -> AnyView {
-    let question = Question::default();
+    let question = Question {
+        asked: RwSignal::new(None),
+        error: RwSignal::new(None),
+    };
     let has_asked = StoredValue::new(false);
     let prepare = StoredValue::new(prepare);
     let press = move |_| {
@@ -52,22 +68,22 @@ pub fn button_after(
         question.error.set(None);
         prepare.with_value(|prepare| prepare(question));
     };
-    let cancel = move || question.warning.set(None);
+    let cancel = move || question.asked.set(None);
     let shown = move || {
         let act = act.clone();
-        match question.warning.get() {
+        match question.asked.get() {
             None => {
                 // A new page keeps its own focus.
                 let first = if has_asked.get_value() { focused_when_shown() } else { NodeRef::new() };
                 view! { <button class="btn small" type="button" node_ref=first data-action=action on:click=press>{label}</button> }.into_any()
             }
-            Some(warning) => {
+            Some((warning, subject)) => {
                 let harmless = focused_when_shown();
                 view! {
                     <span class="confirm" role="group" aria-label=warning.clone()
                         on:keydown=move |event| if event.key() == "Escape" { cancel() }>
                         <span class="small soft">{prose::with_code(&warning)}</span>
-                        <button class="btn small danger" type="button" data-action=format!("{action}-really") on:click=move |_| { cancel(); act(question.error) }>{label}</button>
+                        <button class="btn small danger" type="button" data-action=format!("{action}-really") on:click=move |_| { cancel(); act(subject.clone(), question.error) }>{label}</button>
                         <button class="btn small" type="button" node_ref=harmless on:click=move |_| cancel()>"Cancel"</button>
                     </span>
                 }

@@ -6,10 +6,10 @@ mod content;
 mod edit;
 mod history;
 
-use cleave_protocol::QueueName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::problem::Problem;
 use cleave_protocol::api::queues::{Message, MessageDetail, MessageEdit, MessageSelector, MessageState};
+use cleave_protocol::{Outcome, QueueName};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
@@ -91,6 +91,9 @@ fn body(page: MessagePage) -> AnyView {
 /// Describes the state for the header.
 fn state_text(message: &Message) -> String {
     match message.state {
+        MessageState::Ready if message.outcome == Some(Outcome::Retried) => {
+            " · waiting to be retried".to_owned()
+        }
         MessageState::Ready => " · waiting".to_owned(),
         MessageState::Leased => " · being processed".to_owned(),
         MessageState::Done => " · done".to_owned(),

@@ -12,11 +12,11 @@ mod selection;
 pub mod send;
 
 use cleave_protocol::QueueName;
-use cleave_protocol::api::queues::{Engine, Queue};
+use cleave_protocol::api::queues::{DeliveryFailure, Engine, Queue};
 use leptos::prelude::*;
 
 use self::control::Panel;
-use super::queues::{expected_wait, find, obstacle, oldest};
+use super::queues::{expected_wait, failures, find, obstacle, oldest};
 use crate::app::components::{async_state, badges, prose};
 use crate::app::live::{Live, live};
 use crate::app::optional::OptionalSignal;
@@ -54,18 +54,19 @@ pub fn page(name: QueueName) -> AnyView {
 }
 
 /// Counters that change whenever a message of the queue changes its state.
-pub type Counters = [u64; 6];
+pub type Counters = [u64; 7];
 
 /// Returns the counters of a queue. Unlike its other figures, they stay the same while nothing happens.
 pub fn counters(queue: Memo<Option<Queue>>) -> Memo<Counters> {
     Memo::new(move |_| {
-        queue.map_or([0; 6], |queue| {
+        queue.map_or([0; 7], |queue| {
             [
                 queue.ready,
                 queue.delayed,
                 queue.leased,
                 queue.dead,
                 queue.done,
+                queue.kept_done,
                 queue.failed_attempts,
             ]
         })
@@ -107,7 +108,7 @@ fn missing() -> AnyView {
 
 fn body(live: Live, name: QueueName, queue: Memo<Option<Queue>>, panel: RwSignal<Option<Panel>>) -> AnyView {
     view! {
-        {control::panel(name.clone(), queue, panel)}
+        {control::panel(name.clone(), panel)}
         {facts(queue)}
         {charts::card(&name)}
         {messages::card(live, name, queue)}
@@ -118,8 +119,10 @@ fn body(live: Live, name: QueueName, queue: Memo<Option<Queue>>, panel: RwSignal
 fn facts(queue: Memo<Option<Queue>>) -> AnyView {
     let text = move |cell: fn(&Queue) -> String| move || queue.map(cell);
     let fact = move |name: &'static str, cell: fn(&Queue) -> String| badges::fact(name, text(cell));
-    let is_waiting_long = move || queue.is_some_and(queues::is_waiting_long);
+    let is_waiting_long =
+        move || queue.is_some_and(|queue| queues::is_waiting_long(queue) || queue.failures_in_row > 0);
     let has_topic = Memo::new(move |_| queue.is_some_and(|queue| queue.topic.is_some()));
+    let last_failure = Memo::new(move |_| queue.and_then(|queue| queue.last_failure.clone()));
     let engine = Memo::new(move |_| queue.and_then(|queue| queue.engine.clone()));
     view! {
         <dl class="facts card" aria-label="State">
@@ -127,11 +130,23 @@ fn facts(queue: Memo<Option<Queue>>) -> AnyView {
             {fact("out", |queue| format::rate(queue.done_rate_per_s))}
             <div class:warn=is_waiting_long><dt>"oldest message waits"</dt><dd class="num-left">{text(oldest)}</dd></div>
             {fact("expected wait", expected_wait)}
-            {fact("failed attempts", |queue| format::count(queue.failed_attempts))}
+            {fact("failed attempts", failures)}
             {fact("maximum", |queue| format::plural(queue.messages_max, "message", "messages"))}
             {move || has_topic.get().then(|| fact("topic", topic_text))}
             {move || engine.get().map(|engine| engine_facts(&engine))}
+            {move || last_failure.get().map(|failure| failure_fact(&failure))}
         </dl>
+    }
+    .into_any()
+}
+
+/// Returns the time and the reason of the last attempt that did not succeed.
+fn failure_fact(failure: &DeliveryFailure) -> AnyView {
+    view! {
+        <div class="queue-risk" data-last-failure=failure.outcome.as_str()>
+            <dt>{format!("last failure, {}", row::moment(failure.ended_unix_ms))}</dt>
+            <dd>{prose::with_code(&failure.text())}</dd>
+        </div>
     }
     .into_any()
 }

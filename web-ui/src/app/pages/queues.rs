@@ -24,7 +24,7 @@ const COLUMNS: [Column<'static>; 11] = [
     Column::new(
         "delayed",
         "num wide",
-        "Messages that wait for a delay, or for the backoff before a retry.",
+        "Messages that wait for a delay, for the backoff before a retry, or for an earlier one with their order key.",
     ),
     Column::new(
         "processing",
@@ -42,12 +42,12 @@ const COLUMNS: [Column<'static>; 11] = [
     Column::new(
         "failed attempts",
         "num wide",
-        "Attempts that failed since Cleave started. One message can fail several times.",
+        "Attempts that failed since Cleave started. One message can fail several times. In a refused attempt, the handler did not run.",
     ),
     Column::new(
         "oldest",
         "num wide",
-        "How long the oldest waiting message has been ready.",
+        "Time since the oldest waiting, delayed or processing message was sent.",
     ),
     Column::new(
         "wait",
@@ -163,7 +163,7 @@ fn row(live: Live, name: QueueName) -> AnyView {
             <td class="num">{text(|queue| format::rate(queue.enqueue_rate_per_s))}</td>
             <td class="num">{text(|queue| format::rate(queue.done_rate_per_s))}</td>
             <td class="num wide">{text(|queue| format::count(queue.done))}</td>
-            <td class="num wide">{text(|queue| format::count(queue.failed_attempts))}</td>
+            <td class="num wide">{text(failures)}</td>
             <td class="num wide" class:warn=is(queues::is_waiting_long)>{text(oldest)}</td>
             <td class="num wide">{text(expected_wait)}</td>
         </tr>
@@ -185,12 +185,18 @@ fn origin(queue: &Queue) -> String {
     parts.join(" · ")
 }
 
-/// Returns the time that the oldest message has waited.
+/// Returns the age of the oldest message that is neither done nor dead.
 pub fn oldest(queue: &Queue) -> String {
-    queue.figure(match queue.ready {
-        0 => "–".to_owned(),
-        _ => format::age(queue.oldest_ready_ms),
-    })
+    queue.figure(queue.oldest_ms.map_or_else(|| "–".to_owned(), format::age))
+}
+
+/// Returns the number of failed attempts, and that of refused ones if there are any.
+pub fn failures(queue: &Queue) -> String {
+    let failed = format::count(queue.failed_attempts);
+    match queue.refused_attempts {
+        0 => failed,
+        refused => format!("{failed}, and {} refused", format::count(refused)),
+    }
 }
 
 /// Returns the estimated wait of a new message.

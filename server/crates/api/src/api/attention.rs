@@ -168,6 +168,11 @@ fn about_machine(machine: Machine) -> impl Iterator<Item = Concern> {
 fn about_queue(queue: &Queue) -> impl Iterator<Item = Concern> {
     let name = &queue.name;
     let mut texts = queue.obstacles();
+    if let (Some(text), Some(oldest_ms)) = (texts.last_mut(), queue.oldest_ms)
+        && queue.failures_in_row > 0
+    {
+        text.push_str(&format!("; the oldest message was sent {} ago", age(oldest_ms)));
+    }
     if texts.is_empty() && queue.oldest_ready_ms > STUCK_AFTER_MS && queue.done_rate_per_s == 0.0 {
         texts.push(format!(
             "a message has waited for {}, and none was done in the last 10 s; see `cleave queue show {name}`",

@@ -18,6 +18,7 @@ const HARMLESS: &[&Route] = &[
     &endpoints::STOP_LOAD_TEST.route,
     &endpoints::CALL_TOKEN.route,
     &endpoints::FIND_SECRETS.route,
+    &endpoints::SELECT_MESSAGES.route,
     &endpoints::DELETE_LOAD_RUN.route,
     &endpoints::BEGIN_EXPERIMENT.route,
     &endpoints::RENEW_EXPERIMENT.route,

@@ -33,8 +33,14 @@ pub(super) fn write(text: &mut MetricsWriter, queues: &Queues, listing: &QueueLi
         .metric(
             "cleave_queue_oldest_seconds",
             Gauge,
-            "Age of the oldest ready message.",
+            "Time for which the oldest ready message has been due.",
             |queue| queue.oldest_ready_ms as f64 / 1e3,
+        )
+        .metric(
+            "cleave_queue_oldest_unfinished_seconds",
+            Gauge,
+            "Time since the oldest ready, delayed or leased message was sent.",
+            |queue| queue.oldest_ms.unwrap_or_default() as f64 / 1e3,
         )
         .metric(
             "cleave_queue_paused",

@@ -374,7 +374,6 @@ impl QueueConsumer {
             self.calls.push(call);
             self.attempts.push(tasks.spawn("queue-attempt", async move {
                 let mut attempt = Attempt::run(context, message).await;
-                attempt.report_missing_handler();
                 let _ = ended.send(attempt.availability());
                 attempt.settle().await;
             }));
@@ -392,8 +391,6 @@ impl QueueConsumer {
                 if self.backoff.has_failed() {
                     self.backoff.reset();
                     self.resume();
-                    let AttemptContext { queues, queue, .. } = &*self.context;
-                    queues.update_stats(queue, |stats, _| stats.missing_handler = None);
                 }
             }
         }

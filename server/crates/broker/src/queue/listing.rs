@@ -8,8 +8,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_protocol::QueueName;
-use cleave_protocol::api::queues::{self, Queue, QueueDetail, Subscriber, Topic};
+use cleave_protocol::api::queues::{self, DeliveryFailure, Queue, QueueDetail, Subscriber, Topic};
+use cleave_protocol::{ErrorCode, Outcome, QueueName};
 use cleave_queue_engines::{
     EngineKind, Error, QueueStatus, Result, TopicStatus, WatchedQueue, WatchedQueues,
 };
@@ -90,6 +90,8 @@ fn add_status(one: QueueStatus, other: QueueStatus) -> QueueStatus {
         waiting: one.waiting + other.waiting,
         leased: one.leased + other.leased,
         dead: one.dead + other.dead,
+        done: one.done + other.done,
+        oldest_sent_ms: one.oldest_sent_ms.into_iter().chain(other.oldest_sent_ms).min(),
         oldest_ready_ms: one.oldest_ready_ms.into_iter().chain(other.oldest_ready_ms).min(),
     }
 }
@@ -157,6 +159,9 @@ impl Queues {
     }
 
     async fn list_within(&self, timeout: Duration) -> QueueListing {
+        // Queues are sampled regularly, so this frees the memory of questions that nobody has answered.
+        self.shared.counted.lock().expire(steady_ms(&self.shared.clock));
+
         let routes = self.shared.engines.routes();
         let snapshots = self.snapshots(&routes, routes.engines(), timeout).await;
         let moves = self.moving(&routes, routes.engines(), &snapshots).await;
@@ -389,13 +394,15 @@ impl Queues {
             .filter_map(|holder| holder.status.get(name).copied())
             .fold(QueueStatus::default(), add_status);
         let options = self.options(name);
-        let counts = snapshot.counts.get(name).copied().unwrap_or_default();
+        let counts = snapshot.counts.get(name).cloned().unwrap_or_default();
         let unix_ms = self.shared.clock.unix_ms();
+        let age_ms = |at_ms: i64| (unix_ms - at_ms).max(0).unsigned_abs();
+        let failures_in_row = counts.failures_in_row(status.oldest_sent_ms);
         let consumer_problem = watched
             .and_then(|watched| self.consumer_problem(name, watched))
             .or_else(|| {
-                self.missing_handler(name)
-                    .filter(|_| status.ready + status.waiting > 0)
+                let is_unsolved = counts.failures.in_row > 0 && status.oldest_sent_ms.is_some();
+                missing_handler(counts.failures.last.as_ref().filter(|_| is_unsolved)?)
             });
         Queue {
             name: name.clone(),
@@ -404,10 +411,13 @@ impl Queues {
             leased: status.leased.saturating_sub(self.held_by_sides(name)),
             dead: status.dead,
             done: counts.done,
+            kept_done: status.done,
             failed_attempts: counts.failed_attempts,
-            oldest_ready_ms: status
-                .oldest_ready_ms
-                .map_or(0, |at| (unix_ms - at).max(0).unsigned_abs()),
+            refused_attempts: counts.failures.refused,
+            failures_in_row,
+            last_failure: counts.failures.last,
+            oldest_ms: status.oldest_sent_ms.map(age_ms),
+            oldest_ready_ms: status.oldest_ready_ms.map_or(0, age_ms),
             enqueue_rate_per_s: counts.enqueue_rate_per_s,
             done_rate_per_s: counts.done_rate_per_s,
             tries: declared
@@ -430,11 +440,6 @@ impl Queues {
             messages_max: options.messages_max,
             uncounted,
         }
-    }
-
-    /// Returns the reason if no handler could process the last message.
-    fn missing_handler(&self, queue: &QueueName) -> Option<String> {
-        self.shared.stats.lock().get(queue)?.missing_handler.clone()
     }
 
     /// Returns the reason why no consumer processes the messages of a queue, with the remedy.
@@ -467,6 +472,12 @@ impl Queues {
     pub(super) fn handler_problem(&self, queue: &QueueName) -> Option<HandlerProblem> {
         self.shared.handler_problems.borrow().get(queue).cloned()
     }
+}
+
+/// Returns the reason if an attempt has found no handler that serves its function.
+fn missing_handler(failure: &DeliveryFailure) -> Option<String> {
+    let is_missing = failure.outcome != Outcome::Failed && failure.error.code == ErrorCode::NotFound.as_str();
+    is_missing.then(|| failure.error.message.clone())
 }
 
 fn to_api_topic(topic: TopicStatus) -> Topic {

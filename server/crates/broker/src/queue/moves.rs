@@ -38,6 +38,8 @@ use super::engine_address::EngineAddress;
 use super::engines::{MoveProblem, OpenError, Routes};
 use super::settings::section;
 
+pub use holders::Action;
+
 pub(super) use addresses::read_moves;
 pub(super) use passwords::PASSWORDS;
 pub(super) use record::{MOVES, MOVES_FILE, MoveFile, MoveRecord};

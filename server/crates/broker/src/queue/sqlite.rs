@@ -383,6 +383,10 @@ impl Engine for SqliteEngine {
         Box::pin(self.find_after(queue, after, limit))
     }
 
+    fn ids<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<Vec<MessageId>>> {
+        Box::pin(self.find_selected(selection))
+    }
+
     fn count<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
         Box::pin(self.count_selected(selection))
     }

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use cleave_protocol::api::queues::QueueMinute;
+use cleave_protocol::api::queues::{DeliveryFailure, QueueMinute};
 use cleave_queue_engines::Settled;
 use hdrhistogram::Histogram;
 
@@ -14,6 +14,8 @@ const WINDOW_SECONDS: usize = 10;
 const MINUTE_MS: i64 = 60_000;
 /// Number of minutes in the history, including the current one.
 const MINUTES_MAX: i64 = 60;
+/// Number of failures in a row from which a queue is failing, although it has finished a message within the window.
+const FAILURES_IN_ROW_MIN: u64 = 10;
 
 /// Upper bounds of the buckets of [`QueueTotals::waits`].
 pub const WAIT_BOUNDS_MS: [u64; 12] = [
@@ -39,23 +41,48 @@ pub struct QueueTotals {
 pub(super) struct QueueStats {
     done: u64,
     failed_attempts: u64,
+    failures: Failures,
     pub totals: QueueTotals,
     enqueued: EventRate,
     processed: EventRate,
     /// Number of foreground consumers.
     pub workers: u32,
-    /// Why no handler could process the last message, until one can.
-    pub missing_handler: Option<String>,
     history: History,
 }
 
+/// The attempts of one queue that did not succeed.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Failures {
+    /// Number of attempts in which nothing ran.
+    pub refused: u64,
+    /// Number of attempts since the last success.
+    pub in_row: u64,
+    pub last: Option<DeliveryFailure>,
+}
+
 /// Counters and rates of one queue at one moment, for lists.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct QueueCounts {
     pub done: u64,
     pub failed_attempts: u64,
+    pub failures: Failures,
     pub enqueue_rate_per_s: f64,
     pub done_rate_per_s: f64,
+}
+
+impl QueueCounts {
+    /// Returns the number of attempts since the last success if messages wait because of them, and otherwise 0.
+    /// `oldest_sent_ms` belongs to the oldest unfinished message.
+    pub(super) fn failures_in_row(&self, oldest_sent_ms: Option<i64>) -> u64 {
+        let Failures { in_row, last, .. } = &self.failures;
+        // Messages that were sent later have not met the failure.
+        let is_current = last
+            .as_ref()
+            .zip(oldest_sent_ms)
+            .is_some_and(|(last, sent_ms)| sent_ms <= last.ended_unix_ms);
+        let is_rule = self.done_rate_per_s == 0.0 || *in_row >= FAILURES_IN_ROW_MIN;
+        if is_current && is_rule { *in_row } else { 0 }
+    }
 }
 
 impl QueueStats {
@@ -84,6 +111,7 @@ impl QueueStats {
         if settled == Settled::Done {
             minute.events.done += 1;
             self.done += 1;
+            self.failures.in_row = 0;
             self.processed.add(now_ms, 1);
         } else {
             minute.events.failed_attempts += 1;
@@ -94,11 +122,24 @@ impl QueueStats {
         }
     }
 
+    /// Counts an attempt in which nothing ran.
+    pub(super) fn record_refusal(&mut self, now_ms: i64) {
+        self.history.current(now_ms).events.refused_attempts += 1;
+        self.failures.refused += 1;
+    }
+
+    /// Records the reason of a failed or refused attempt.
+    pub(super) fn record_failure(&mut self, failure: DeliveryFailure) {
+        self.failures.in_row += 1;
+        self.failures.last = Some(failure);
+    }
+
     /// Returns the counters and rates.
     pub(super) fn counts(&self, now_ms: i64) -> QueueCounts {
         QueueCounts {
             done: self.done,
             failed_attempts: self.failed_attempts,
+            failures: self.failures.clone(),
             enqueue_rate_per_s: self.enqueued.per_second(now_ms),
             done_rate_per_s: self.processed.per_second(now_ms),
         }
@@ -236,6 +277,32 @@ mod tests {
     }
 
     #[test]
+    fn queue_is_failing_while_messages_wait_for_a_success() {
+        let failure = DeliveryFailure {
+            ended_unix_ms: 500,
+            outcome: cleave_protocol::Outcome::Failed,
+            error: cleave_queue_engines::lease_expired(),
+        };
+        let mut stats = QueueStats::default();
+        stats.record_failure(failure.clone());
+        let in_row = [None, Some(500), Some(501)].map(|sent_ms| stats.counts(0).failures_in_row(sent_ms));
+        assert_eq!(in_row, [0, 1, 0]);
+
+        stats.record_attempt(0, 1, Settled::Done);
+        assert_eq!(stats.counts(MINUTE_MS).failures_in_row(Some(0)), 0);
+
+        // One failure among successes is no outage.
+        stats.record_failure(failure.clone());
+        assert_eq!(stats.counts(0).failures_in_row(Some(0)), 0);
+        assert_eq!(stats.counts(MINUTE_MS).failures_in_row(Some(0)), 1);
+
+        for _ in 1..FAILURES_IN_ROW_MIN {
+            stats.record_failure(failure.clone());
+        }
+        assert_eq!(stats.counts(0).failures_in_row(Some(0)), FAILURES_IN_ROW_MIN);
+    }
+
+    #[test]
     fn history_has_every_minute_of_the_last_hour() {
         let start = 1_000 * MINUTE_MS;
         let mut stats = QueueStats::default();
@@ -253,6 +320,7 @@ mod tests {
             enqueued: 1,
             done: 1,
             failed_attempts: 2,
+            refused_attempts: 0,
             dead: 1,
             wait_p50_ms: 4,
             wait_max_ms: 900,

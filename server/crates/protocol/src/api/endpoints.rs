@@ -237,6 +237,9 @@ endpoints! {
     /// Counts the selected messages.
     COUNT_MESSAGES: POST "/queues/{name}/messages/count", View, body queues::MessageSelector
         => queues::MessageCount;
+    /// Counts the selected messages and remembers them, so that a later change affects no others.
+    SELECT_MESSAGES: POST "/queues/{name}/messages/select", Operate, body queues::MessageSelector
+        => queues::CountedMessages;
     /// Moves the selected messages out of the dead-letter queue, so that they are delivered again.
     RETRY_MESSAGES: POST "/queues/{name}/messages/retry", Operate, body queues::MessageSelector
         => queues::RetryResult;

@@ -13,12 +13,16 @@ pub struct MessageSelector {
     /// Selects all messages. It cannot be combined with conditions.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub all: bool,
+    /// Selects the messages that `messages/select` has counted, unless they have left the selected state. It cannot be
+    /// combined with other conditions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub counted: Option<String>,
     /// Ids of the messages, at least one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ids: Option<Vec<i64>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<MessageState>,
-    /// With the state `ready`: true selects the messages that are not due yet, and false the others.
+    /// With the state `ready`: true selects the messages that the queue counts as `delayed`, and false the others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delayed: Option<bool>,
     /// Order key.
@@ -33,6 +37,25 @@ pub struct MessageSelector {
     /// End of that period, exclusive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_unix_ms: Option<i64>,
+}
+
+/// Response of `POST queues/{name}/messages/select`: the messages that a question names.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct CountedMessages {
+    pub messages: u64,
+    /// Name of these messages in one later `retry` or `delete`. It is valid for up to an hour.
+    pub counted: String,
+}
+
+impl CountedMessages {
+    /// Selects the counted messages, and none that has come since.
+    pub fn selector(&self) -> MessageSelector {
+        MessageSelector {
+            counted: Some(self.counted.clone()),
+            ..MessageSelector::default()
+        }
+    }
 }
 
 impl MessageSelector {

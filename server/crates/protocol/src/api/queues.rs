@@ -2,7 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::api::message_selector::MessageSelector;
+use crate::Outcome;
+pub use crate::api::delivery::DeliveryFailure;
+pub use crate::api::message_selector::{CountedMessages, MessageSelector};
 use crate::api::problem::Problem;
 use crate::name::{HandlerName, QueueName};
 use crate::span::Link;
@@ -37,7 +39,7 @@ pub struct Queue {
     pub name: QueueName,
     /// Number of messages that can be leased now.
     pub ready: u64,
-    /// Number of messages that wait for a delay or a backoff.
+    /// Number of messages that wait for a delay, a backoff or an earlier one with their order key.
     pub delayed: u64,
     /// Number of messages that are being processed.
     pub leased: u64,
@@ -45,9 +47,24 @@ pub struct Queue {
     pub dead: u64,
     /// Number of messages processed since the start.
     pub done: u64,
+    /// Number of processed messages that are still kept, and can be listed.
+    #[serde(default)]
+    pub kept_done: u64,
     /// Number of failed attempts since the start.
     pub failed_attempts: u64,
-    /// Age of the oldest message that can be leased.
+    /// Number of attempts since the start in which nothing ran, because the handler was unavailable. They use no try.
+    #[serde(default)]
+    pub refused_attempts: u64,
+    /// Number of failed or refused attempts since the last success, while messages wait because of them. Otherwise 0.
+    #[serde(default)]
+    pub failures_in_row: u64,
+    /// The last failed or refused attempt since the start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_failure: Option<DeliveryFailure>,
+    /// Time since the oldest message that is ready, delayed or leased was sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oldest_ms: Option<u64>,
+    /// Time for which the oldest ready message has been due. It starts again after each attempt.
     pub oldest_ready_ms: u64,
     /// Messages enqueued per second over the last ten seconds.
     pub enqueue_rate_per_s: f64,
@@ -76,7 +93,7 @@ pub struct Queue {
     /// Maximum number of messages. A full queue rejects new ones.
     pub messages_max: u64,
     /// True if the engine did not respond; its `problem` has the reason. Then `ready`, `delayed`, `leased`, `dead`,
-    /// `oldest_ready_ms` and `lag` are unknown, and their value 0 has no meaning.
+    /// `kept_done`, `oldest_ms`, `oldest_ready_ms` and `lag` are unknown, and their values have no meaning.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub uncounted: bool,
 }
@@ -93,6 +110,8 @@ impl Queue {
         }
         if let Some(problem) = &self.consumer_problem {
             obstacles.push(format!("no consumer: {problem}"));
+        } else if let Some(failing) = self.failing() {
+            obstacles.push(format!("failing: {failing}"));
         }
         let stored = self.ready + self.delayed + self.leased + self.dead;
         if stored >= self.messages_max {
@@ -141,6 +160,8 @@ pub struct QueueMinute {
     pub enqueued: u64,
     pub done: u64,
     pub failed_attempts: u64,
+    #[serde(default)]
+    pub refused_attempts: u64,
     pub dead: u64,
     /// Median and maximum time that messages waited for a consumer after they were due.
     pub wait_p50_ms: u64,
@@ -173,6 +194,12 @@ pub struct Message {
     pub id: i64,
     pub queue: QueueName,
     pub state: MessageState,
+    /// True if it is ready, but waits for a delay, a backoff or an earlier message with its order key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub delayed: bool,
+    /// `succeeded`, `dead`, or `retried` after a failed attempt. Missing until an attempt has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<Outcome>,
     /// Function to call, such as `shop:email/email.send-confirmation`. Empty for a plain message.
     pub function: String,
     /// Number of attempts so far.
@@ -254,7 +281,7 @@ pub struct LastError {
 #[serde(deny_unknown_fields)]
 pub struct MessageQuery {
     pub state: Option<MessageState>,
-    /// With the state `ready`: true selects the messages that are not due yet, and false the others.
+    /// With the state `ready`: true selects the messages that the queue counts as `delayed`, and false the others.
     pub delayed: Option<bool>,
     /// Order key.
     pub key: Option<String>,

@@ -11,12 +11,14 @@ use super::case::{
     Case, CaseResult, Context, HOUR, TIMEOUT, case, ensure, ensure_eq, eventually, lease_next, message, queue,
 };
 use crate::{
-    BODY_BYTES_MAX, DELAY_MAX, Edit, Error, QueueStatus, Selection, Settled, WatchedQueue, WatchedQueues,
+    BODY_BYTES_MAX, DELAY_MAX, Edit, Error, MessageId, QueueStatus, Selection, Settled, Settlement,
+    WatchedQueue, WatchedQueues,
 };
 
 pub fn cases() -> Vec<Case> {
     vec![
         case!(status_counts_messages_by_state),
+        case!(oldest_message_keeps_its_age_until_it_is_finished),
         case!(messages_are_listed_in_pages),
         case!(retried_message_gets_all_its_tries),
         case!(deleted_message_is_gone),
@@ -42,7 +44,8 @@ async fn status_counts_messages_by_state(context: &Context) -> CaseResult {
             waiting: 1,
             leased: 1,
             dead: 1,
-            oldest_ready_ms: status.oldest_ready_ms,
+            done: 0,
+            ..status
         };
         ensure_eq!(status, expected, "`status` counts messages by state");
         ensure!(
@@ -52,6 +55,51 @@ async fn status_counts_messages_by_state(context: &Context) -> CaseResult {
         Ok(())
     })
     .await
+}
+
+/// Checks that the status has the time at which this message was sent.
+async fn is_oldest(context: &Context, id: MessageId) -> CaseResult {
+    let sent_ms = context.stored(id).await?.message.enqueued_unix_ms;
+    eventually(|| async {
+        let status = context.engine.status().await?;
+        let oldest = status
+            .get(&context.queue)
+            .and_then(|status| status.oldest_sent_ms);
+        ensure_eq!(
+            oldest,
+            Some(sent_ms),
+            "`status` has the time at which {id} was sent"
+        );
+        Ok(())
+    })
+    .await
+}
+
+async fn oldest_message_keeps_its_age_until_it_is_finished(context: &Context) -> CaseResult {
+    // The pauses give the messages different times.
+    let pause = || tokio::time::sleep(Duration::from_millis(3));
+    let dead = context.send_dead(context.message(), "dead").await?;
+    pause().await;
+    let old = context.send(context.message()).await?;
+    pause().await;
+    context.send(context.with(|message| message.delay = HOUR)).await?;
+    is_oldest(context, old).await?;
+
+    let refused = context.lease().await?;
+    is_oldest(context, old).await?;
+    context
+        .engine
+        .settle(refused.fence(), Settlement::Released(Duration::ZERO))
+        .await?;
+    is_oldest(context, old).await?;
+    context
+        .engine
+        .settle(context.lease().await?.fence(), Settlement::Released(HOUR))
+        .await?;
+    is_oldest(context, old).await?;
+
+    context.engine.retry(&context.all()).await?;
+    is_oldest(context, dead).await
 }
 
 async fn messages_are_listed_in_pages(context: &Context) -> CaseResult {

@@ -2,12 +2,13 @@
 
 use cleave_protocol::api::queues::MessageState;
 
-use super::case::{Case, CaseResult, Context, HOUR, case, ensure, ensure_eq};
-use crate::{MessageId, Selection};
+use super::case::{Case, CaseResult, Context, HOUR, case, ensure, ensure_eq, eventually};
+use crate::{MessageId, Selection, Settlement};
 
 pub fn cases() -> Vec<Case> {
     vec![
         case!(selection_by_ids_and_state),
+        case!(lists_have_the_messages_that_the_status_counts),
         case!(selection_by_key),
         case!(selection_by_error),
         case!(selection_by_last_error),
@@ -21,6 +22,13 @@ async fn finds(context: &Context, selection: Selection, expected: &[MessageId]) 
     let page = engine.messages(&selection, None, 10).await?;
     let listed: Vec<_> = page.iter().rev().map(|stored| stored.message.id).collect();
     ensure_eq!(listed.as_slice(), expected, "{selection:?} lists its messages");
+    let mut ids = engine.ids(&selection).await?;
+    ids.reverse();
+    ensure_eq!(
+        ids.as_slice(),
+        expected,
+        "{selection:?} has the ids of its messages"
+    );
     ensure_eq!(
         engine.count(&selection).await?,
         expected.len() as u64,
@@ -65,18 +73,51 @@ async fn selection_by_ids_and_state(context: &Context) -> CaseResult {
     finds(context, in_state(MessageState::Ready), &[ready, delayed]).await?;
     finds(context, in_state(MessageState::Done), &[]).await?;
 
-    let due_ms = context.stored(delayed).await?.message.due_unix_ms;
-    let due = |due_after_ms, due_by_ms| Selection {
-        due_after_ms,
-        due_by_ms,
-        ..in_state(MessageState::Ready)
-    };
-    finds(context, due(Some(due_ms - 1), None), &[delayed]).await?;
-    finds(context, due(None, Some(due_ms - 1)), &[ready]).await?;
-    finds(context, due(Some(due_ms), None), &[]).await?;
+    finds(context, ready_or_delayed(context, true), &[delayed]).await?;
+    finds(context, ready_or_delayed(context, false), &[ready]).await?;
 
     finds(context, in_state(MessageState::Ready).with_id(dead), &[]).await?;
     deletion_leaves(context, in_state(MessageState::Ready), &[dead, leased]).await
+}
+
+fn ready_or_delayed(context: &Context, is_delayed: bool) -> Selection {
+    Selection {
+        state: Some(MessageState::Ready),
+        delayed: Some(is_delayed),
+        ..context.all()
+    }
+}
+
+async fn lists_have_the_messages_that_the_status_counts(context: &Context) -> CaseResult {
+    context.send(context.message()).await?;
+    let done = context.lease().await?;
+    context.engine.settle(done.fence(), Settlement::Done).await?;
+    let keyed = context.with(|message| message.order_key = Some("a".into()));
+    context.send(keyed.clone()).await?;
+    context.send(keyed).await?;
+    context.lease().await?;
+    context.send(context.message()).await?;
+    context.send(context.with(|message| message.delay = HOUR)).await?;
+
+    eventually(|| async {
+        let status = context.engine.status().await?;
+        let status = status.get(&context.queue).copied().unwrap_or_default();
+        ensure_eq!(status.ready + status.waiting, 3, "`status` counts all messages");
+
+        let done = context.select(|selection| selection.state = Some(MessageState::Done));
+        for (selection, count) in [
+            (ready_or_delayed(context, false), status.ready),
+            (ready_or_delayed(context, true), status.waiting),
+            (done, status.done),
+        ] {
+            let page = context.engine.messages(&selection, None, 10).await?;
+            let delayed: Vec<bool> = page.iter().map(|stored| stored.message.delayed).collect();
+            let expected = vec![selection.delayed == Some(true); count as usize];
+            ensure_eq!(delayed, expected, "{selection:?} lists what `status` counts");
+        }
+        Ok(())
+    })
+    .await
 }
 
 async fn selection_by_key(context: &Context) -> CaseResult {

@@ -163,7 +163,7 @@ impl Shared {
         for ids in ids.chunks(store::ROWS_MAX as usize) {
             let step = async |connection: &mut PgConnection| match change {
                 Change::Retry => store::retry(connection, ids).await,
-                Change::Delete => store::delete(connection, ids, store::stored_states(selection.state)).await,
+                Change::Delete => store::delete(connection, ids, store::stored_states(selection)).await,
             };
             total += self.connections.query(step).await?;
             self.wakeups.arrived(&selection.queue);
@@ -172,7 +172,7 @@ impl Shared {
     }
 
     /// Returns the ids of all selected messages, newest first.
-    async fn selected(&self, selection: &Selection) -> Result<Vec<MessageId>> {
+    pub async fn selected(&self, selection: &Selection) -> Result<Vec<MessageId>> {
         let mut ids = Vec::new();
         loop {
             let before = ids.last().copied();

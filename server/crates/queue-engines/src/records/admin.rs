@@ -66,7 +66,7 @@ impl Queues {
     async fn find_listed(&self, name: &QueueName, id: MessageId) -> Result<Option<StoredMessage>> {
         let found = self.find(name, id).await?;
         Ok(found.map(|message| match message.content() {
-            Ok(content) => without_details(describe(name, id, &message.head, content)),
+            Ok(content) => without_details(self.with_delay(describe(name, id, &message.head, content))),
             Err(error) => describe_unreadable(name, id, &message.head, &error),
         }))
     }
@@ -77,7 +77,16 @@ impl Queues {
             return Ok(None);
         };
         let content = message.content()?;
-        Ok(Some(describe(name, id, &message.head, content)))
+        Ok(Some(self.with_delay(describe(name, id, &message.head, content))))
+    }
+
+    /// Adds whether a message waits. Only the index knows about the other messages with its order key.
+    fn with_delay(&self, mut stored: StoredMessage) -> StoredMessage {
+        let message = &mut stored.message;
+        message.delayed = self
+            .index
+            .queue(&message.queue, |queue| queue.messages.is_delayed(message.id));
+        stored
     }
 
     /// Reads the record of a message. Returns `None` if it is finished.
@@ -122,7 +131,7 @@ impl Queues {
     }
 
     /// Returns the ids of all selected messages, newest first.
-    async fn selected(&self, selection: &Selection) -> Result<Vec<MessageId>> {
+    pub(super) async fn selected(&self, selection: &Selection) -> Result<Vec<MessageId>> {
         let mut ids = Vec::new();
         let mut next = Some(MessageId::MAX);
         while let Some(before) = next {
@@ -306,6 +315,8 @@ fn describe(name: &QueueName, id: MessageId, head: &Head, content: Content) -> S
             id,
             queue: name.clone(),
             state: head.phase.state(),
+            delayed: false,
+            outcome: None,
             function: function.as_ref().map(ToString::to_string).unwrap_or_default(),
             attempt: head.attempt,
             tries: head.tries,

@@ -81,6 +81,8 @@ pub(super) struct QueueIndex {
     dead: BTreeSet<MessageId>,
     finished: BTreeSet<(i64, MessageId)>,
     blocked: BTreeSet<MessageId>,
+    /// Messages that are neither dead nor finished.
+    pending: BTreeSet<MessageId>,
     order_keys: HashMap<Arc<str>, OrderKey>,
     /// Newest message of each dedupe key.
     dedupe_keys: HashMap<Arc<str>, MessageId>,
@@ -138,6 +140,9 @@ impl QueueIndex {
             error: head.error.as_deref().map(Arc::from),
         };
         self.entries.insert(id, entry);
+        if matches!(head.phase, Phase::Ready | Phase::Leased) {
+            self.pending.insert(id);
+        }
         self.place(id);
         if let Some(key) = order_key {
             self.choose_next(&key);
@@ -277,13 +282,22 @@ impl QueueIndex {
     }
 
     pub(super) fn status(&self) -> QueueStatus {
+        let oldest = self.pending.first().and_then(|id| self.entries.get(id));
         QueueStatus {
             ready: self.ready_count(),
             waiting: (self.waiting.len() + self.blocked.len()) as u64,
             leased: self.leased.len() as u64,
             dead: self.dead.len() as u64,
+            // Lists have no finished messages.
+            done: 0,
+            oldest_sent_ms: oldest.map(|entry| entry.enqueued_ms),
             oldest_ready_ms: self.oldest_ready_ms(),
         }
+    }
+
+    /// Returns true if a message waits for a time or for another message.
+    pub(super) fn is_delayed(&self, id: MessageId) -> bool {
+        self.entries.get(&id).is_some_and(Entry::is_delayed)
     }
 
     /// Returns selected messages with ids below `before`, at most `count`.
@@ -344,6 +358,7 @@ impl QueueIndex {
 
     fn remove(&mut self, id: MessageId) -> Option<Entry> {
         self.take_from_place(id);
+        self.pending.remove(&id);
         let entry = self.entries.remove(&id)?;
         if let Some(key) = &entry.order_key
             && let Some(state) = self.order_keys.get_mut(key)
@@ -424,6 +439,10 @@ impl QueueIndex {
 }
 
 impl Entry {
+    fn is_delayed(&self) -> bool {
+        matches!(self.place, Place::Waiting | Place::Blocked)
+    }
+
     /// `error` is that of the selection in lower case.
     fn matches(&self, selection: &Selection, error: Option<&str>) -> bool {
         let key = selection.key();
@@ -434,8 +453,9 @@ impl Entry {
             && error.is_none_or(|error| code_and_message.any(|text| text.contains(error)))
             && selection.since_ms.is_none_or(|since| self.enqueued_ms >= since)
             && selection.until_ms.is_none_or(|until| self.enqueued_ms < until)
-            && selection.due_after_ms.is_none_or(|after| self.at_ms > after)
-            && selection.due_by_ms.is_none_or(|by| self.at_ms <= by)
+            && selection
+                .delayed
+                .is_none_or(|delayed| delayed == self.is_delayed())
     }
 }
 

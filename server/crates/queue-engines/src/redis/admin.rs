@@ -38,9 +38,7 @@ struct Conditions<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     until_ms: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    due_after_ms: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    due_by_ms: Option<i64>,
+    delayed: Option<bool>,
 }
 
 impl<'a> Conditions<'a> {
@@ -51,8 +49,7 @@ impl<'a> Conditions<'a> {
             error: selection.error(),
             since_ms: selection.since_ms,
             until_ms: selection.until_ms,
-            due_after_ms: selection.due_after_ms,
-            due_by_ms: selection.due_by_ms,
+            delayed: selection.delayed,
         }
     }
 }
@@ -105,14 +102,23 @@ impl<'a> MovedHistory<'a> {
 #[derive(Clone, Copy)]
 enum Action {
     List,
+    Ids,
     Count,
     Delete,
 }
 
 /// Numbers of ready, waiting, leased, dead and done messages, and the time of the oldest ready one.
 type StatusAnswer = (u64, u64, u64, u64, u64, Option<i64>);
-/// Highest id of the next step or -1, number of selected messages, and the messages.
-type ScanAnswer = (i64, u64, Vec<MessageAnswer>);
+/// Highest id of the next step or -1, number of selected messages, the messages, and their ids.
+type ScanAnswer = (i64, u64, Vec<MessageAnswer>, Vec<MessageId>);
+
+/// Result of all steps of a scan. The lists are empty unless its action asks for them.
+#[derive(Default)]
+struct Scanned {
+    count: u64,
+    messages: Vec<MessageAnswer>,
+    ids: Vec<MessageId>,
+}
 
 impl Shared {
     async fn counts(&self, queue: &QueueName) -> Result<StatusAnswer> {
@@ -128,15 +134,39 @@ impl Shared {
     }
 
     async fn status_of(&self, queue: &QueueName) -> Result<(QueueName, QueueStatus)> {
-        let (ready, waiting, leased, dead, _, oldest_ready_ms) = self.counts(queue).await?;
+        let (ready, waiting, leased, dead, done, oldest_ready_ms) = self.counts(queue).await?;
+        let oldest_sent_ms = match ready + waiting + leased {
+            0 => None,
+            _ => self.oldest_sent_ms(queue).await?,
+        };
         let status = QueueStatus {
             ready,
             waiting,
             leased,
             dead,
+            done,
+            oldest_sent_ms,
             oldest_ready_ms,
         };
         Ok((queue.clone(), status))
+    }
+
+    /// Returns the time at which the oldest unfinished message was sent.
+    async fn oldest_sent_ms(&self, queue: &QueueName) -> Result<Option<i64>> {
+        let mut bottom = 0_i64;
+        loop {
+            let call = self.queue_call(&script::OLDEST, queue).arg(bottom);
+            let (next, sent_ms): (i64, Option<i64>) = decode(self.link.call(call).await?)?;
+            if next < 0 {
+                return Ok(sent_ms);
+            }
+            bottom = next;
+        }
+    }
+
+    /// Returns the ids of all selected messages, newest first.
+    pub(super) async fn ids(&self, selection: &Selection) -> Result<Vec<MessageId>> {
+        Ok(self.scan(selection, Action::Ids, ID_MAX, u64::MAX).await?.ids)
     }
 
     /// Returns selected messages with ids below `before`, newest first.
@@ -148,8 +178,9 @@ impl Shared {
     ) -> Result<Vec<StoredMessage>> {
         let top = before.map_or(ID_MAX, |before| before.saturating_sub(1).min(ID_MAX));
         let limit = limit.clamp(1, PAGE_MAX);
-        let (_, messages) = self.scan(selection, Action::List, top, limit.into()).await?;
-        messages
+        let scanned = self.scan(selection, Action::List, top, limit.into()).await?;
+        scanned
+            .messages
             .into_iter()
             .map(|message| to_stored(message, &selection.queue))
             .collect()
@@ -194,29 +225,23 @@ impl Shared {
                 Some(MessageState::Done) => done,
             });
         }
-        let (count, _) = self.scan(selection, Action::Count, ID_MAX, u64::MAX).await?;
-        Ok(count)
+        Ok(self.scan(selection, Action::Count, ID_MAX, u64::MAX).await?.count)
     }
 
     /// Deletes selected messages and returns their number.
     pub(super) async fn delete(&self, selection: &Selection) -> Result<u64> {
-        let (count, _) = self.scan(selection, Action::Delete, ID_MAX, u64::MAX).await?;
-        Ok(count)
+        Ok(self
+            .scan(selection, Action::Delete, ID_MAX, u64::MAX)
+            .await?
+            .count)
     }
 
     /// Treats up to `limit` selected messages with ids up to `top`, newest first.
-    async fn scan(
-        &self,
-        selection: &Selection,
-        action: Action,
-        mut top: i64,
-        limit: u64,
-    ) -> Result<(u64, Vec<MessageAnswer>)> {
+    async fn scan(&self, selection: &Selection, action: Action, mut top: i64, limit: u64) -> Result<Scanned> {
         let mut given = given_ids(selection);
         given.reverse();
-        let mut total = 0_u64;
-        let mut all = Vec::new();
-        while top > 0 && total < limit {
+        let mut scanned = Scanned::default();
+        while top > 0 && scanned.count < limit {
             // A step of a list ends early if its messages are large.
             let remaining = &given[given.partition_point(|id| *id > top)..];
             let ids: &[i64] = match remaining.chunks(IDS_MAX).next() {
@@ -228,20 +253,22 @@ impl Shared {
                 .select_call(&script::SCAN, selection)
                 .arg(match action {
                     Action::List => "list",
+                    Action::Ids => "ids",
                     Action::Count => "count",
                     Action::Delete => "delete",
                 })
                 .arg(top)
-                .arg((limit - total).min(PAGE_MAX.into()));
-            let (next, count, messages): ScanAnswer = decode(match action {
+                .arg((limit - scanned.count).min(PAGE_MAX.into()));
+            let (next, count, messages, found): ScanAnswer = decode(match action {
                 Action::Delete => self.link.commit(call.arg(ids)).await?,
-                Action::List | Action::Count => self.link.call(call.arg(ids)).await?,
+                Action::List | Action::Ids | Action::Count => self.link.call(call.arg(ids)).await?,
             })?;
-            total += count;
-            all.extend(messages);
+            scanned.count += count;
+            scanned.messages.extend(messages);
+            scanned.ids.extend(found);
             top = next;
         }
-        Ok((total, all))
+        Ok(scanned)
     }
 
     /// Makes selected dead messages ready again and returns their number.

@@ -107,6 +107,8 @@ pub(super) fn to_stored(answer: MessageAnswer, queue: &QueueName) -> Result<Stor
                 "dead" => MessageState::Dead,
                 _ => MessageState::Ready,
             },
+            delayed: matches!(state.as_str(), "delayed" | "blocked"),
+            outcome: None,
             function: function.as_ref().map(ToString::to_string).unwrap_or_default(),
             attempt,
             tries,

@@ -33,6 +33,7 @@ scripts! {
     SETTLE = [QUEUE, ATTEMPT], "lua/settle.lua";
     SWEEP = [QUEUE, ATTEMPT], "lua/sweep.lua";
     STATUS = [QUEUE], "lua/status.lua";
+    OLDEST = [QUEUE], "lua/oldest.lua";
     SCAN = [QUEUE, SELECT], "lua/scan.lua";
     SHOW = [QUEUE], "lua/show.lua";
     IDS = [QUEUE], "lua/ids.lua";

@@ -8,6 +8,7 @@ use cleave_protocol::api::canaries::{Canary, CanaryShare, CanaryState, VersionSt
 use cleave_protocol::api::endpoint::Endpoint;
 use cleave_protocol::api::endpoints;
 use leptos::prelude::*;
+use leptos::task::spawn_local;
 
 use crate::app::components::table::{self, Column};
 use crate::app::components::{confirm, prose};
@@ -161,12 +162,14 @@ fn part(count: u64, stats: &VersionStats) -> String {
 
 fn controls(shown: Shown, name: &HandlerName) -> AnyView {
     let end = |label, action, warning: &'static str, endpoint: Endpoint<(), (), Canary>| {
-        confirm::button(
-            label,
-            action,
-            move || warning.to_owned(),
-            move |error| api::submit(endpoint.clone(), (), error, move |_| shown.all.fetch()),
-        )
+        let ask = move |question: confirm::Question<Canary>| {
+            if let Some(canary) = shown.canary.get_untracked() {
+                question.ask(warning.to_owned(), canary);
+            }
+        };
+        confirm::button_about(label, action, ask, move |canary, error| {
+            spawn_local(end_canary(shown, canary, endpoint.clone(), error));
+        })
     };
     let promote = "Replaces the handler's file with the canary.";
     let roll_back = "The stable version gets all calls, and the canary is discarded.";
@@ -178,6 +181,23 @@ fn controls(shown: Shown, name: &HandlerName) -> AnyView {
         </div>
     }
     .into_any()
+}
+
+/// Ends the canary that a question has named, but none that has replaced it since.
+async fn end_canary(
+    shown: Shown,
+    asked: Canary,
+    endpoint: Endpoint<(), (), Canary>,
+    error: RwSignal<Option<String>>,
+) {
+    let reason = match api::fetch(&endpoints::CANARY.at(&asked.handler)).await {
+        Ok(current) if current.started_unix_ms == asked.started_unix_ms => {
+            return api::submit(endpoint, (), error, move |_| shown.all.fetch());
+        }
+        Ok(_) => "Nothing was changed, because another canary has started since the question.".to_owned(),
+        Err(problem) => problem.detail,
+    };
+    let _ = error.try_set(Some(reason));
 }
 
 /// Returns the list of shares. A button applies the choice, so that arrow keys do not move calls.

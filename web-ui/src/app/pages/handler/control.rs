@@ -71,6 +71,13 @@ pub fn delete(name: &HandlerName) -> AnyView {
     })
 }
 
+/// A question with its text, so that its answer can ask it again.
+#[derive(Clone)]
+struct Asked {
+    question: Question<Self>,
+    text: String,
+}
+
 /// Returns a button whose question names all that is affected. If that has changed at the answer, it asks again.
 fn withdrawal_button(
     (label, action): (&'static str, &'static str),
@@ -79,14 +86,10 @@ fn withdrawal_button(
     act: impl Fn(RwSignal<Option<String>>) + Clone + Send + Sync + 'static,
 ) -> AnyView {
     let name = StoredValue::new(name.clone());
-    let asked = StoredValue::new(None::<(Question, String)>);
-    let ask = move |question: Question, text: String| {
-        // Fails only if the page was closed.
-        let _ = asked.try_set_value(Some((question, text.clone())));
-        question.ask(text);
-    };
+    let ask =
+        move |question: Question<Asked>, text: String| question.ask(text.clone(), Asked { question, text });
 
-    let prepare = move |question: Question| {
+    let prepare = move |question: Question<Asked>| {
         let name = name.get_value();
         spawn_local(async move {
             match question_text(withdrawal, &name).await {
@@ -95,10 +98,11 @@ fn withdrawal_button(
             }
         });
     };
-    let answer = move |error| {
-        let Some((question, confirmed)) = asked.get_value() else {
-            return;
-        };
+    let answer = move |Asked {
+                           question,
+                           text: confirmed,
+                       },
+                       error| {
         let (name, act) = (name.get_value(), act.clone());
         spawn_local(async move {
             match question_text(withdrawal, &name).await {
@@ -108,7 +112,7 @@ fn withdrawal_button(
             }
         });
     };
-    confirm::button_after(label, action, prepare, answer)
+    confirm::button_about(label, action, prepare, answer)
 }
 
 /// Asks the node, because the list of this window can lag behind.

@@ -84,7 +84,7 @@ fn failed_attempt(number: usize, attempt: &Attempt) -> AnyView {
     view! {
         <li data-attempt=number.to_string()>
             <time class="num-left faint">{moment(attempt.ended_unix_ms)}</time>
-            <span class="state bad">"failed"</span>
+            <span class="state bad">{attempt.error.outcome().label()}</span>
             <span class="event-log-text">{error_text(&attempt.error)}" "{trace_link(attempt.trace, "Trace")}</span>
         </li>
     }

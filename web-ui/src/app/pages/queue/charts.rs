@@ -22,7 +22,11 @@ type Chart = (&'static str, fn(&QueueMinute) -> u64, &'static str);
 const COUNTS: [Chart; 4] = [
     ("enqueued", |minute| minute.enqueued, ""),
     ("done", |minute| minute.done, ""),
-    ("failed attempts", |minute| minute.failed_attempts, "bad"),
+    (
+        "failed or refused",
+        |minute| minute.failed_attempts + minute.refused_attempts,
+        "bad",
+    ),
     ("dead", |minute| minute.dead, "bad"),
 ];
 /// Durations in ms.

@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use cleave_protocol::QueueName;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::queues::{MessageCount, MessageSelector, Paused, Queue};
+use cleave_protocol::api::queues::{MessageSelector, Paused, Queue};
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 
-use super::replay;
 use super::send::{self, Target};
+use super::{replay, selection};
 use crate::app::components::{confirm, prose};
 use crate::app::live::live;
 use crate::app::optional::{ListSignal, OptionalSignal};
@@ -63,12 +62,12 @@ fn toggle(panel: RwSignal<Option<Panel>>, own: Panel, label: &'static str, actio
 }
 
 /// Returns the open form.
-pub fn panel(name: QueueName, queue: Memo<Option<Queue>>, panel: RwSignal<Option<Panel>>) -> AnyView {
+pub fn panel(name: QueueName, panel: RwSignal<Option<Panel>>) -> AnyView {
     let name = StoredValue::new(name);
     let form = move || {
         let (title, form) = match panel.get()? {
             Panel::Send => ("Send a message", send::form(Target::Queue(name.get_value()))),
-            Panel::Replay => ("Receive messages again", replay::form(&name.get_value(), queue)),
+            Panel::Replay => ("Receive messages again", replay::form(&name.get_value())),
         };
         Some(view! {
             <section class="card queue-panel" aria-label=title data-panel="">
@@ -105,24 +104,23 @@ fn pause(name: &QueueName, is_paused: Memo<bool>) -> AnyView {
 /// Returns the button that deletes all messages, also those that are being processed.
 fn purge(name: &QueueName) -> AnyView {
     let live = live();
-    let count = endpoints::COUNT_MESSAGES.at(name);
     let delete = endpoints::DELETE_MESSAGES.at(name);
-    let prepare = move |question: confirm::Question| {
-        let path = count.clone();
-        spawn_local(async move {
-            match api::send(&path, &MessageSelector::all()).await {
-                Ok(MessageCount { messages: 0 }) => question.fail("The queue is empty.".to_owned()),
-                Ok(count) => question.ask(format!(
-                    "Deletes {} in every state. This cannot be undone.",
-                    format::plural(count.messages, "message", "messages")
-                )),
-                Err(problem) => question.fail(problem.detail),
-            }
-        });
+    let name = name.clone();
+    let warning = |count| {
+        let messages = format::plural(count, "message", "messages");
+        format!("Deletes {messages} in every state. This cannot be undone.")
     };
-    confirm::button_after("Purge", "purge", prepare, move |error| {
-        api::submit(delete.clone(), MessageSelector::all(), error, move |_| {
-            live.fetch_queues()
-        });
+
+    let prepare = move |question| {
+        selection::ask_about(
+            question,
+            &name,
+            MessageSelector::all(),
+            "The queue is empty.",
+            warning,
+        );
+    };
+    confirm::button_about("Purge", "purge", prepare, move |counted, error| {
+        api::submit(delete.clone(), counted, error, move |_| live.fetch_queues());
     })
 }

@@ -85,7 +85,9 @@ fn tabs(messages: MessagesState, queue: Memo<Option<Queue>>) -> AnyView {
         let is_bad = move || state == MessageState::Dead && count.get() > 0;
         let shown = move || {
             let text = format::count(count.get());
-            queue.map(|queue| queue.figure(text))
+            // The numbers are those of the whole queue, so they do not describe the lists of a search.
+            let is_filtered = messages.search.with(MessageSearch::is_filtered);
+            queue.map(|queue| queue.figure(text)).filter(|_| !is_filtered)
         };
         view! {
             <button

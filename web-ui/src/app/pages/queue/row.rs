@@ -1,5 +1,6 @@
 //! A message in the list: content, attempts, last error and traces.
 
+use cleave_protocol::Outcome;
 use cleave_protocol::api::queues::{Message, MessageSelector, MessageState};
 use cleave_protocol::span::Link;
 use leptos::prelude::*;
@@ -40,7 +41,8 @@ pub fn view(messages: MessagesState, message: &Message) -> AnyView {
     };
     let href = Route::Message(message.queue.clone(), id).path();
     let error = message.last_error.as_ref().map(|error| {
-        view! { <p class="small trouble"><b>{error.code.clone()}</b>{prose::with_code(&format!(": {}", error.message))}</p> }
+        let outcome = message.outcome.map(|outcome| format!("{} · ", outcome.label()));
+        view! { <p class="small trouble" data-outcome=message.outcome.map(Outcome::as_str)>{outcome}<b>{error.code.clone()}</b>{prose::with_code(&format!(": {}", error.message))}</p> }
     });
     let retry = move |_| {
         messages.retry(MessageSelector {

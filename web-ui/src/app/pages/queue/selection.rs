@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use cleave_protocol::QueueName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::problem::Problem;
-use cleave_protocol::api::queues::{MessageCount, MessageSelector, MessageState};
+use cleave_protocol::api::queues::{MessageSelector, MessageState};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
@@ -25,7 +26,6 @@ enum Scope {
 }
 
 pub fn bar(messages: MessagesState) -> AnyView {
-    // The buttons are replaced only if they change, because one of them may ask for confirmation.
     let scope = Memo::new(move |_| {
         let is_filtered = messages.search.with(MessageSearch::is_filtered);
         match messages.selected.with(BTreeSet::is_empty) {
@@ -35,7 +35,11 @@ pub fn bar(messages: MessagesState) -> AnyView {
         }
     });
     let state = Memo::new(move |_| messages.state());
+    let ticked = Memo::new(move |_| messages.selected.get());
     let actions = move || {
+        // A question belongs to the search and the ticks for which it was asked.
+        messages.search.track();
+        ticked.track();
         let scope = scope.get();
         let retry = (state.get() == MessageState::Dead).then(|| retry_button(messages, scope));
         view! { {retry}{delete_button(messages, scope)} }
@@ -100,8 +104,26 @@ fn delete_button(messages: MessagesState, scope: Scope) -> AnyView {
     messages.button(label, action, warning, MessagesState::delete)
 }
 
+/// Counts the selected messages, and asks about exactly these. `none` is the error if there are no such messages.
+pub fn ask_about(
+    question: Question<MessageSelector>,
+    queue: &QueueName,
+    selection: MessageSelector,
+    none: &'static str,
+    warning: fn(u64) -> String,
+) {
+    let path = endpoints::SELECT_MESSAGES.at(queue);
+    spawn_local(async move {
+        match api::send(&path, &selection).await {
+            Ok(counted) if counted.messages == 0 => question.fail(none.to_owned()),
+            Ok(counted) => question.ask(warning(counted.messages), counted.selector()),
+            Err(problem) => question.fail(problem.detail),
+        }
+    });
+}
+
 impl MessagesState {
-    /// Returns a button that asks about the selected messages with their exact number, and then acts on that selection.
+    /// Returns a button that asks about the selected messages with their exact number, and then acts on these messages.
     fn button(
         self,
         label: &'static str,
@@ -109,22 +131,16 @@ impl MessagesState {
         warning: fn(u64) -> String,
         act: fn(Self, MessageSelector),
     ) -> AnyView {
-        let counted = StoredValue::new(MessageSelector::default());
-        let ask = move |question: Question| {
-            let selection = self.selection();
-            let path = endpoints::COUNT_MESSAGES.at(self.name.get_value());
-            spawn_local(async move {
-                match api::send(&path, &selection).await {
-                    Ok(MessageCount { messages: 0 }) => question.fail("No such message is left.".to_owned()),
-                    Ok(count) => {
-                        counted.set_value(selection);
-                        question.ask(warning(count.messages));
-                    }
-                    Err(problem) => question.fail(problem.detail),
-                }
-            });
+        let ask = move |question| {
+            ask_about(
+                question,
+                &self.name.get_value(),
+                self.selection(),
+                "No such message is left.",
+                warning,
+            );
         };
-        confirm::button_after(label, action, ask, move |_| act(self, counted.get_value()))
+        confirm::button_about(label, action, ask, move |counted, _| act(self, counted))
     }
 
     fn delete(self, selection: MessageSelector) {

@@ -31,6 +31,7 @@ pub(in crate::api) async fn list(
     check_range("limit", limit, 1..=PAGE_MAX)?;
     let filters = MessageSelector {
         all: false,
+        counted: None,
         ids: None,
         state: query.state,
         delayed: query.delayed,
@@ -96,7 +97,7 @@ pub(super) fn detail(context: &Context, stored: StoredMessage) -> MessageDetail 
     MessageDetail {
         message: Message {
             arguments,
-            ..stored.message
+            ..stored.message.with_outcome()
         },
         caller: stored.caller,
         headers: Vec::from_iter(
@@ -121,7 +122,7 @@ fn with_preview(context: &Context, stored: StoredMessage) -> Message {
     };
     Message {
         arguments,
-        ..stored.message
+        ..stored.message.with_outcome()
     }
 }
 

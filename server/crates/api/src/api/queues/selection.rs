@@ -1,9 +1,11 @@
-//! `queues/{name}/messages/count`, `retry` and `delete`: operations on selected messages.
+//! `queues/{name}/messages/count`, `select`, `retry` and `delete`: operations on selected messages.
 
 use axum::Json;
-use cleave_common::clock::Clock;
+use cleave_broker::queue::Action;
 use cleave_protocol::QueueName;
-use cleave_protocol::api::queues::{MessageCount, MessageSelector, MessageState, RetryResult};
+use cleave_protocol::api::queues::{
+    CountedMessages, MessageCount, MessageSelector, MessageState, RetryResult,
+};
 use cleave_queue_engines::{KEY_BYTES_MAX, Selection};
 
 use crate::ApiError;
@@ -24,13 +26,21 @@ pub(in crate::api) async fn count(
     Ok(Json(MessageCount { messages }))
 }
 
+pub(in crate::api) async fn select(
+    app: AppState,
+    PathParam(queue): PathParam<QueueName>,
+    SelectionBody(request): SelectionBody,
+) -> JsonResult<CountedMessages> {
+    let selection = selection(&app, queue, request).await?;
+    Ok(Json(app.queues.select(selection).await?))
+}
+
 pub(in crate::api) async fn retry(
     app: AppState,
     PathParam(queue): PathParam<QueueName>,
     SelectionBody(request): SelectionBody,
 ) -> JsonResult<RetryResult> {
-    let selection = selection(&app, queue, request).await?;
-    let retried = app.queues.retry(&selection).await?;
+    let retried = change(&app, queue, request, Action::Retry).await?;
     Ok(Json(RetryResult { retried }))
 }
 
@@ -39,9 +49,37 @@ pub(in crate::api) async fn delete(
     PathParam(queue): PathParam<QueueName>,
     SelectionBody(request): SelectionBody,
 ) -> JsonResult<MessageCount> {
-    let selection = selection(&app, queue, request).await?;
-    let messages = app.queues.delete(&selection).await?;
+    let messages = change(&app, queue, request, Action::Delete).await?;
     Ok(Json(MessageCount { messages }))
+}
+
+/// Retries or deletes messages, and returns their number.
+async fn change(
+    context: &Context,
+    queue: QueueName,
+    mut request: MessageSelector,
+    action: Action,
+) -> Result<u64, ApiError> {
+    let Some(counted) = request.counted.take() else {
+        let selection = selection(context, queue, request).await?;
+        return Ok(match action {
+            Action::Retry => context.queues.retry(&selection).await?,
+            Action::Delete => context.queues.delete(&selection).await?,
+        });
+    };
+
+    super::require_queue(context, &queue).await?;
+    if request != MessageSelector::default() {
+        let detail = "`counted` cannot be combined with other conditions; send them to `messages/select`";
+        return Err(ApiError::invalid(detail).with_pointer("/counted"));
+    }
+
+    let changed = context.queues.change_counted(&queue, &counted, action).await?;
+    changed.ok_or_else(|| {
+        ApiError::not_found(format!(
+            "nothing was changed, because the count of the messages of `{queue}` has expired or was used; select them again"
+        ))
+    })
 }
 
 /// Converts a selection of messages of an existing queue, and checks its limits.
@@ -59,10 +97,8 @@ pub(super) async fn selection(
         ));
     }
 
-    let now_ms = Clock::system().unix_ms();
     let mut selection = Selection {
-        due_after_ms: (request.delayed == Some(true)).then_some(now_ms),
-        due_by_ms: (request.delayed == Some(false)).then_some(now_ms),
+        delayed: request.delayed,
         state: request.state,
         since_ms: request.since_unix_ms,
         until_ms: request.until_unix_ms,
@@ -86,6 +122,10 @@ fn empty(name: &str) -> ApiError {
 }
 
 fn check(request: &MessageSelector) -> Result<(), ApiError> {
+    if request.counted.is_some() {
+        let detail = "`counted` applies only to `retry` and `delete`; send conditions instead";
+        return Err(ApiError::invalid(detail).with_pointer("/counted"));
+    }
     if request.all && request.has_conditions() {
         let detail =
             "`all` cannot be combined with conditions; leave it out to select the messages that match them";

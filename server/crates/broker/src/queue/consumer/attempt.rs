@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::Call;
 use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan, fields, new_span_id, new_trace_id};
-use cleave_protocol::api::queues::LastError;
+use cleave_protocol::api::queues::{DeliveryFailure, LastError};
 use cleave_protocol::format::plural;
 use cleave_protocol::span::{Link, Value};
 use cleave_protocol::{ErrorCode, HandlerName, SpanKind, SpanStatus, TraceContext, Transport};
@@ -66,10 +66,12 @@ impl Attempt {
             Err(error) => (AttemptOutcome::Unavailable(error), None),
         };
         let is_recorded = match outcome {
-            // Otherwise each attempt to reach a missing handler would leave an empty trace.
-            AttemptOutcome::Unavailable(_) => false,
+            // The router has no span either. Otherwise each attempt to reach a missing handler would leave a trace.
+            AttemptOutcome::Unavailable(ref error) if error.unsent => false,
             _ if trace.sampled => true,
-            AttemptOutcome::Failed(..) => context.problem_budget.admits_failure(),
+            AttemptOutcome::Failed(..) | AttemptOutcome::Unavailable(_) => {
+                context.problem_budget.admits_failure()
+            }
             _ => started_at.elapsed() > ALWAYS_SLOW && context.problem_budget.admits_slow(),
         };
         if is_recorded {
@@ -107,16 +109,24 @@ impl Attempt {
         }
     }
 
-    /// Remembers for lists if no handler provides the function.
-    pub(super) fn report_missing_handler(&self) {
-        if let AttemptOutcome::Unavailable(error) = &self.outcome
-            && error.code == ErrorCode::NotFound
-        {
-            let AttemptContext { queues, queue, .. } = &*self.context;
-            queues.update_stats(queue, |stats, _| {
-                stats.missing_handler = Some(error.message.clone());
-            });
-        }
+    /// Remembers for lists why the attempt did not succeed, if that is so.
+    fn report_failure(&self) {
+        let AttemptContext { queues, queue, .. } = &*self.context;
+        let Some((outcome, error)) = self.outcome.failure() else {
+            return;
+        };
+        let failure = DeliveryFailure {
+            ended_unix_ms: queues.shared.clock.unix_ms(),
+            outcome,
+            error,
+        };
+
+        queues.update_stats(queue, |stats, now_ms| {
+            if matches!(self.outcome, AttemptOutcome::Unavailable(_)) {
+                stats.record_refusal(now_ms);
+            }
+            stats.record_failure(failure);
+        });
     }
 
     /// Returns the reason why nothing ran, if that is so.
@@ -151,6 +161,8 @@ impl Attempt {
         ) {
             self.context.forget_conflicts(self.fence.id);
         }
+        self.report_failure();
+
         let queue = &self.context.queue;
         match settled {
             Ok(settled) => {
@@ -271,7 +283,8 @@ fn begin_span(context: &AttemptContext, lease: &Lease, trace: &TraceContext, beg
 fn end_span(mut span: OpenSpan, outcome: &AttemptOutcome) {
     match outcome {
         // A conflict is known only after the end of the span.
-        AttemptOutcome::Done | AttemptOutcome::Conflict(..) | AttemptOutcome::Unavailable(_) => {}
+        AttemptOutcome::Done | AttemptOutcome::Conflict(..) => {}
+        AttemptOutcome::Unavailable(error) => span.span_mut().fail(error),
         AttemptOutcome::Failed(_, status) => span.span_mut().status = status.clone(),
         AttemptOutcome::LeaseLost => {
             span.span_mut().status = SpanStatus::Failed {

@@ -110,7 +110,7 @@ impl AttemptContext {
             None => {
                 let missing = || {
                     let message = format!("`{}` has plain messages, but no handler for them", self.queue);
-                    CallError::new(ErrorCode::NotFound, message)
+                    CallError::new(ErrorCode::NotFound, message).unsent()
                 };
                 let handler = self.handler.clone().ok_or_else(missing)?;
                 let (function, args) = match self.queues.receiver(&handler) {

@@ -6,7 +6,7 @@ use cleave_call::dispatch::Reply;
 use cleave_call::policy::did_not_run;
 use cleave_call::telemetry::redact_error;
 use cleave_protocol::api::queues::LastError;
-use cleave_protocol::{CallError, ErrorCode, FunctionPath, SpanStatus};
+use cleave_protocol::{CallError, ErrorCode, FunctionPath, Outcome, SpanStatus};
 use cleave_queue_engines::Lease;
 
 use super::attempt_context::AttemptContext;
@@ -62,6 +62,20 @@ impl AttemptOutcome {
                 Self::Interrupted
             }
             Err(error) => Self::from_call_error(error),
+        }
+    }
+
+    /// Returns how and why the attempt has failed or was refused. A conflict or a shutdown says nothing about the handler.
+    pub(super) fn failure(&self) -> Option<(Outcome, LastError)> {
+        let error = |code: ErrorCode, message: &str| LastError {
+            code: code.as_str().into(),
+            message: message.to_owned(),
+        };
+        match self {
+            Self::Failed(error, _) => Some((error.outcome(), error.clone())),
+            Self::Unavailable(refusal) => Some((refusal.outcome(), error(refusal.code, &refusal.message))),
+            Self::LeaseLost => Some((Outcome::Failed, error(ErrorCode::Cancelled, "the lease was lost"))),
+            Self::Done | Self::Conflict(..) | Self::Interrupted => None,
         }
     }
 

@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use cleave_protocol::QueueName;
+use cleave_protocol::api::queues::CountedMessages;
 use cleave_queue_engines::{
     Edit, Engine, Error, MessageId, PAGE_MAX, Result, Selection, StoredMessage, WatchedQueue,
 };
@@ -13,8 +14,19 @@ use futures_util::future::BoxFuture;
 use tokio::sync::OwnedMutexGuard;
 
 use super::copier::Copier;
-use crate::queue::Queues;
+use crate::queue::counted::CountedSet;
 use crate::queue::engines::{ConnectedEngine, Routes};
+use crate::queue::{Queues, steady_ms};
+
+/// Number of counted messages that one operation of an engine changes.
+const STEP_IDS_MAX: usize = 1_000;
+
+/// Change of counted messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    Retry,
+    Delete,
+}
 
 /// The engines of a queue. No message moves while this exists.
 struct Holders {
@@ -26,6 +38,18 @@ struct Holders {
 }
 
 impl Holders {
+    /// Fails if a deletion would take old messages for new ones.
+    fn check_period(&self, selection: &Selection) -> Result<()> {
+        if self.moving.is_some() && selection.since_ms.is_some() {
+            return Err(Error::Invalid {
+                queue: selection.queue.clone(),
+                reason: "the queue is moving, and its copies count as sent just now; select without `since`"
+                    .to_owned(),
+            });
+        }
+        Ok(())
+    }
+
     /// Executes an operation in each engine, and adds the numbers of messages.
     async fn sum<'a>(
         &'a self,
@@ -166,14 +190,58 @@ impl Queues {
     /// Deletes selected messages. Returns their number.
     pub async fn delete(&self, selection: &Selection) -> Result<u64> {
         let holders = self.holders_of(selection).await?;
-        if holders.moving.is_some() && selection.since_ms.is_some() {
-            return Err(Error::Invalid {
-                queue: selection.queue.clone(),
-                reason: "the queue is moving, and its copies count as sent just now; select without `since`"
-                    .to_owned(),
-            });
-        }
+        holders.check_period(selection)?;
         holders.sum(|engine| engine.delete(selection)).await
+    }
+
+    /// Counts the selected messages, and remembers them for [`Queues::change_counted`].
+    pub async fn select(&self, selection: Selection) -> Result<CountedMessages> {
+        let holders = self.holders_of(&selection).await?;
+        let mut ids = Vec::new();
+        for connected in &holders.engines {
+            let found = connected.call(|engine| engine.ids(&selection)).await?;
+            ids.push((Arc::downgrade(connected), found));
+        }
+
+        let set = CountedSet { selection, ids };
+        let now_ms = steady_ms(&self.shared.clock);
+        Ok(CountedMessages {
+            messages: set.count() as u64,
+            counted: self.shared.counted.lock().insert(set, now_ms),
+        })
+    }
+
+    /// Changes the counted messages that still have the selected state and engine. Returns their number, or `None` if
+    /// `counted` names no messages.
+    pub async fn change_counted(
+        &self,
+        queue: &QueueName,
+        counted: &str,
+        action: Action,
+    ) -> Result<Option<u64>> {
+        let now_ms = steady_ms(&self.shared.clock);
+        let Some(set) = self.shared.counted.lock().take(queue, counted, now_ms) else {
+            return Ok(None);
+        };
+
+        let in_state = Selection {
+            state: set.selection.state,
+            ..Selection::all(queue.clone())
+        };
+        let holders = self.holders_of(&in_state).await?;
+        if action == Action::Delete {
+            holders.check_period(&set.selection)?;
+        }
+
+        let mut changed = 0;
+        for (counted_in, ids) in &set.ids {
+            let is_same =
+                |holder: &&Arc<ConnectedEngine>| std::ptr::eq(Arc::as_ptr(holder), counted_in.as_ptr());
+            if let Some(connected) = holders.engines.iter().find(is_same) {
+                changed += change_in_steps(connected, &in_state, ids, action).await?;
+            }
+        }
+        Ok(Some(changed))
     }
 
     /// Changes a message that is neither leased nor done. Returns false if there is no such message.
@@ -215,4 +283,28 @@ impl Queues {
             None => connected.call(|engine| engine.pause(queue, paused)).await,
         }
     }
+}
+
+/// Changes those of the selected messages that have these ids, which are sorted newest first. Returns their number.
+async fn change_in_steps(
+    connected: &ConnectedEngine,
+    selection: &Selection,
+    ids: &[MessageId],
+    action: Action,
+) -> Result<u64> {
+    // A consumer can lease messages between two steps. So a retry begins with the oldest ones, and a deletion ends with them.
+    let mut steps: Vec<&[MessageId]> = ids.chunks(STEP_IDS_MAX).collect();
+    if action == Action::Retry {
+        steps.reverse();
+    }
+
+    let mut changed = 0;
+    for ids in steps {
+        let step = selection.clone().with_ids(ids.to_vec())?;
+        changed += match action {
+            Action::Retry => connected.call(|engine| engine.retry(&step)).await?,
+            Action::Delete => connected.call(|engine| engine.delete(&step)).await?,
+        };
+    }
+    Ok(changed)
 }

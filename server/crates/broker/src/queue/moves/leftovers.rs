@@ -95,6 +95,8 @@ mod tests {
             last_error: None,
             trace: None,
             attempt_trace: None,
+            delayed: false,
+            outcome: None,
             priority: 0,
             order_key: key.map(str::to_owned),
         }

@@ -69,6 +69,16 @@ impl SqliteEngine {
             .map_err(|error| self.read_error(error))
     }
 
+    /// Returns the ids of all selected messages, newest first.
+    pub(super) async fn find_selected(&self, selection: &Selection) -> Result<Vec<MessageId>> {
+        let mut remaining = self.id_range(selection).await?;
+        let mut all = Vec::new();
+        while let Some(ids) = self.next_batch(selection, &mut remaining).await? {
+            all.extend(ids);
+        }
+        Ok(all)
+    }
+
     pub(super) async fn count_selected(&self, selection: &Selection) -> Result<u64> {
         let is_simple = Selection {
             state: selection.state,
@@ -91,16 +101,12 @@ impl SqliteEngine {
             state: Some(MessageState::Dead),
             ..selection.clone()
         };
-        let mut remaining = self.id_range(&dead).await?;
-        let mut batches = Vec::new();
-        while let Some(ids) = self.next_batch(&dead, &mut remaining).await? {
-            batches.push(ids);
-        }
+        let found = self.find_selected(&dead).await?;
 
         // Oldest first, because a consumer can lease the messages of one batch before the next one.
         let mut total = 0;
-        for ids in batches.into_iter().rev() {
-            total += self.submit((dead.queue.clone(), ids), Op::Retry).await?;
+        for ids in found.chunks(ROWS_MAX as usize).rev() {
+            total += self.submit((dead.queue.clone(), ids.to_vec()), Op::Retry).await?;
         }
         Ok(total)
     }

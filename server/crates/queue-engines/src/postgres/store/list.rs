@@ -29,11 +29,15 @@ struct Failure {
     trace: Option<String>,
 }
 
-/// Returns the stored states of a state in the API, or all.
-pub(in crate::postgres) fn stored_states(state: Option<MessageState>) -> &'static [i16] {
-    match state {
+/// Returns the stored states of the selected messages.
+pub(in crate::postgres) fn stored_states(selection: &Selection) -> &'static [i16] {
+    match selection.state {
         None => &[0, 1, 2, 3, 4, 5],
-        Some(MessageState::Ready) => &[0, 2, 3],
+        Some(MessageState::Ready) => match selection.delayed {
+            None => &[0, 2, 3],
+            Some(false) => &[0],
+            Some(true) => &[2, 3],
+        },
         Some(MessageState::Leased) => &[1],
         Some(MessageState::Done) => &[4],
         Some(MessageState::Dead) => &[5],
@@ -68,12 +72,6 @@ fn push_conditions(query: &mut QueryBuilder<Postgres>, selection: &Selection) {
     if let Some(until_ms) = selection.until_ms {
         query.push(" AND m.enqueued_ms < ").push_bind(until_ms);
     }
-    if let Some(after_ms) = selection.due_after_ms {
-        query.push(" AND m.due_ms > ").push_bind(after_ms);
-    }
-    if let Some(by_ms) = selection.due_by_ms {
-        query.push(" AND m.due_ms <= ").push_bind(by_ms);
-    }
 }
 
 /// Returns a statement for the selected messages with ids below `before`, newest first. It reads each state in the
@@ -88,7 +86,7 @@ fn newest(
     query
         .push(columns)
         .push(" FROM unnest(")
-        .push_bind(stored_states(selection.state))
+        .push_bind(stored_states(selection))
         .push(") AS s (state) CROSS JOIN LATERAL (SELECT * FROM cleave.messages m WHERE ");
     push_conditions(&mut query, selection);
     query
@@ -197,7 +195,7 @@ pub(in crate::postgres) async fn count(connection: &mut PgConnection, selection:
     push_conditions(&mut query, selection);
     query
         .push(" AND m.state = ANY (")
-        .push_bind(stored_states(selection.state))
+        .push_bind(stored_states(selection))
         .push(")");
     let count: i64 = query.build_query_scalar().fetch_one(connection).await?;
     Ok(count.unsigned_abs())
@@ -261,6 +259,9 @@ pub(in crate::postgres) async fn status(
     let rows = sqlx::query(
         "SELECT g.queue, g.state, g.messages, CASE WHEN g.state = 0 THEN ( \
            SELECT m.due_ms FROM cleave.messages m WHERE m.queue = g.queue AND m.state = 0 ORDER BY -m.id DESC LIMIT 1 \
+         ) END, CASE WHEN g.state < 4 THEN ( \
+           SELECT m.enqueued_ms FROM cleave.messages m WHERE m.queue = g.queue AND m.state = g.state \
+           ORDER BY -m.id DESC LIMIT 1 \
          ) END FROM ( \
            SELECT queue, state, count(*) AS messages FROM cleave.messages GROUP BY queue, state \
          ) AS g",
@@ -273,6 +274,9 @@ pub(in crate::postgres) async fn status(
             .entry(parse(row.try_get(0)?, QueueName::parse)?)
             .or_default();
         let messages = row.try_get::<i64, _>(2)?.unsigned_abs();
+        let sent_ms: Option<i64> = row.try_get(4)?;
+        status.oldest_sent_ms = status.oldest_sent_ms.into_iter().chain(sent_ms).min();
+
         match row.try_get::<i16, _>(1)? {
             0 => {
                 status.ready = messages;
@@ -280,6 +284,7 @@ pub(in crate::postgres) async fn status(
             }
             1 => status.leased = messages,
             2 | 3 => status.waiting += messages,
+            4 => status.done = messages,
             5 => status.dead = messages,
             _ => {}
         }
@@ -307,6 +312,8 @@ fn message_from_row(row: &PgRow) -> Result<StoredMessage> {
                 5 => MessageState::Dead,
                 _ => MessageState::Ready,
             },
+            delayed: matches!(row.try_get::<i16, _>(2)?, 2 | 3),
+            outcome: None,
             function: function.as_ref().map(ToString::to_string).unwrap_or_default(),
             attempt: to_u32(row.try_get(4)?),
             tries: to_u32(row.try_get(5)?),

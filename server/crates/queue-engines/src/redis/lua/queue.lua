@@ -7,7 +7,8 @@
 -- QUEUES    hash of all queues: name -> number, whether the messages are calls, whether it is paused, tries
 -- TIMERS    sorted set of all queues by the time of their next maintenance
 -- FLOOR     number that those of all new messages exceed: the counter, which all queues share
--- INFO      hash: `last` is the highest number of format 1, `start` the time at which the rate allows an attempt
+-- INFO      hash: `last` is the highest number of format 1, `start` the time at which the rate allows an attempt,
+--           `unfinished` a number below which all messages are done or dead
 -- MESSAGES  stream: envelopes and bodies. The id of an entry is the number of the message
 -- STATES    hash: id -> state, with the fields below
 -- BODIES    hash: id -> body, if it is large or was changed

@@ -27,5 +27,6 @@ for _, id in ipairs(ids) do
   end
   bottom = tonumber(id) + 1
 end
+if count > 0 then redis.call('HDEL', INFO, 'unfinished') end
 announce()
 return {#ids == 0 and -1 or bottom, count}

@@ -1,8 +1,8 @@
 -- Lists, counts or deletes selected messages in steps, newest first, so that no script takes long.
 --
--- Arguments: conditions, action (`list`, `count` or `delete`), highest public id, maximum number of messages, and their
--- public ids or nothing. Returns the highest public id of the next step, or -1 after the last one, the number of
--- selected messages, and the messages if they are listed.
+-- Arguments: conditions, action (`list`, `ids`, `count` or `delete`), highest public id, maximum number of messages, and
+-- their public ids or nothing. Returns the highest public id of the next step, or -1 after the last one, the number of
+-- selected messages, the messages for `list`, and their public ids for `ids`.
 
 local action, public_top, limit = ARGV[3], tonumber(ARGV[4]), tonumber(ARGV[5])
 local given = {unpack(ARGV, 6)}
@@ -46,7 +46,7 @@ local function next_ids()
 end
 
 local ids = next_ids()
-local count, messages, bytes = 0, {}, 0
+local count, messages, found, bytes = 0, {}, {}, 0
 for i, id in ipairs(ids) do
   if count == limit or bytes >= settings.answer_bytes_max then break end
   local m = read(id)
@@ -56,6 +56,8 @@ for i, id in ipairs(ids) do
       messages[count] = describe(id, m, settings.page_bytes_max)
       local _, _, envelope, body = unpack(messages[count])
       bytes = bytes + #envelope + #(body or '') + #m[ERROR_TEXT]
+    elseif action == 'ids' then
+      found[count] = to_public(tonumber(id))
     elseif action == 'delete' then
       withdraw(id, m)
       erase(id, m)
@@ -64,4 +66,4 @@ for i, id in ipairs(ids) do
   public_top = (given[i] and tonumber(given[i]) or to_public(tonumber(id))) - 1
 end
 announce()
-return {#ids == 0 and -1 or public_top, count, messages}
+return {#ids == 0 and -1 or public_top, count, messages, found}

@@ -10,13 +10,13 @@ end
 
 local function is_selected(m)
   local state = m[STATE]
-  if state == 'delayed' or state == 'blocked' then state = 'ready' end
+  local is_delayed = state == 'delayed' or state == 'blocked'
+  if is_delayed then state = 'ready' end
   return (not filter.state or filter.state == state)
     and (not filter.key or filter.key == m[KEY])
     and (not filter.error or has_error(m[ERROR_CODE]) or has_error(m[ERROR_TEXT]))
     and (not filter.since_ms or m[SENT] >= filter.since_ms)
     and (not filter.until_ms or m[SENT] < filter.until_ms)
-    and (not filter.due_after_ms or m[DUE] > filter.due_after_ms)
-    and (not filter.due_by_ms or m[DUE] <= filter.due_by_ms)
+    and (filter.delayed == nil or filter.delayed == is_delayed)
 end
 

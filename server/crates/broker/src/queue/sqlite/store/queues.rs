@@ -160,8 +160,8 @@ pub(crate) fn save_queues(connection: &Connection, queues: &[&QueueRow]) -> Resu
     )
 }
 
-/// Returns the numbers of messages of all queues. The oldest ready message is the oldest one of each priority, because
-/// the index is sorted by priority first.
+/// Returns the numbers of messages of all queues. The oldest message is among the first ones of each state and priority,
+/// because the index is sorted by these.
 pub(crate) async fn status(pool: &SqlitePool) -> Result<HashMap<QueueName, QueueStatus>> {
     let rows = sqlx::query(
         "SELECT q.name, q.ready, q.waiting + q.blocked, q.leased, q.dead, CASE WHEN q.ready > 0 THEN ( \
@@ -172,9 +172,19 @@ pub(crate) async fn status(pool: &SqlitePool) -> Result<HashMap<QueueName, Queue
              FROM priorities p WHERE p.priority IS NOT NULL LIMIT ?1) \
            SELECT min((SELECT due_at FROM messages \
              WHERE queue = q.id AND state = 2 AND priority = p.priority ORDER BY id LIMIT 1)) FROM priorities p) \
+         END, q.done, CASE WHEN q.ready + q.waiting + q.blocked + q.leased > 0 THEN ( \
+           WITH RECURSIVE parts (state, priority) AS ( \
+             SELECT j.value, (SELECT min(priority) FROM messages WHERE queue = q.id AND state = j.value) \
+             FROM json_each('[2, 3, 4, 5, 6]') j \
+             UNION ALL SELECT p.state, (SELECT min(priority) FROM messages \
+               WHERE queue = q.id AND state = p.state AND priority > p.priority) \
+             FROM parts p WHERE p.priority IS NOT NULL LIMIT ?2) \
+           SELECT min((SELECT enqueued_at FROM messages \
+             WHERE queue = q.id AND state = p.state AND priority = p.priority ORDER BY id LIMIT 1)) FROM parts p) \
          END FROM queues q",
     )
     .bind(PRIORITIES_MAX)
+    .bind(PARTS_MAX)
     .fetch_all(pool)
     .await?;
     rows.iter()
@@ -185,6 +195,8 @@ pub(crate) async fn status(pool: &SqlitePool) -> Result<HashMap<QueueName, Queue
                 leased: row.try_get(3)?,
                 dead: row.try_get(4)?,
                 oldest_ready_ms: row.try_get(5)?,
+                done: row.try_get(6)?,
+                oldest_sent_ms: row.try_get(7)?,
             };
             Ok((parse_queue(row.try_get(0)?)?, status))
         })
@@ -215,3 +227,6 @@ pub(crate) async fn count_state(
 
 /// Number of priorities among which the oldest ready message is searched.
 const PRIORITIES_MAX: i64 = 100;
+/// Number of pairs of a state and a priority among which the oldest message is searched. Low priorities come first, because
+/// they wait longest.
+const PARTS_MAX: i64 = 5_000;

@@ -6,6 +6,7 @@ use cleave_queue_engines::{FailedAttempt, MessageId, StoredMessage, link_to_span
 use sqlx::sqlite::{SqliteExecutor, SqlitePool, SqliteRow};
 use sqlx::{FromRow, Row};
 
+use super::select::DELAYED;
 use super::{MessageType, Order, Result, Scope, State, find, json, parse_headers, parse_queue, parse_trace};
 
 /// Returns the newest messages of a scope, like [`messages`].
@@ -60,6 +61,7 @@ fn message_from_row(row: &SqliteRow) -> Result<StoredMessage> {
     let message_type = MessageType::from_columns(FromRow::from_row(row)?)?;
     let trace = parse_trace(row.try_get(18)?);
     let body: Option<Vec<u8>> = row.try_get(21)?;
+    let state = State::from_number(row.try_get(10)?)?;
     let error = row.try_get::<Option<String>, _>(22)?;
     let last_error = match error {
         Some(code) => Some(LastError {
@@ -72,7 +74,9 @@ fn message_from_row(row: &SqliteRow) -> Result<StoredMessage> {
         message: Message {
             id: row.try_get(8)?,
             queue: parse_queue(row.try_get(9)?)?,
-            state: to_api_state(State::from_number(row.try_get(10)?)?),
+            state: to_api_state(state),
+            delayed: DELAYED.contains(&state),
+            outcome: None,
             function: message_type
                 .function
                 .as_ref()

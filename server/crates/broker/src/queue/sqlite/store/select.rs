@@ -34,6 +34,9 @@ const NOT_DONE: &[State] = &[
     State::Dead,
 ];
 
+/// States of messages that wait for a time or for another message.
+pub(super) const DELAYED: &[State] = &[State::Delayed, State::Retrying, State::Blocked];
+
 /// Returns the stored states of a state of the API, or all.
 pub(crate) const fn states(state: Option<MessageState>) -> &'static [State] {
     match state {
@@ -54,8 +57,13 @@ pub(super) fn states_json(states: &[State]) -> String {
 impl<'a> Scope<'a> {
     /// Creates a scope of the selected messages that have an id in `ids`.
     pub(crate) fn new(selection: &'a Selection, ids: Range<MessageId>) -> Self {
+        let states: &[State] = match (selection.state, selection.delayed) {
+            (Some(MessageState::Ready), Some(false)) => &[State::Ready],
+            (Some(MessageState::Ready), Some(true)) => DELAYED,
+            (state, _) => states(state),
+        };
         Self {
-            states: states(selection.state),
+            states,
             selection,
             ids,
         }
@@ -77,8 +85,6 @@ impl<'a> Scope<'a> {
             (selection.key.is_some(), " AND m.order_key = ?6"),
             (selection.since_ms.is_some(), " AND m.enqueued_at >= ?7"),
             (selection.until_ms.is_some(), " AND m.enqueued_at < ?8"),
-            (selection.due_after_ms.is_some(), " AND m.due_at > ?11"),
-            (selection.due_by_ms.is_some(), " AND m.due_at <= ?12"),
         ] {
             if is_used {
                 sql.push_str(condition);
@@ -130,8 +136,6 @@ impl<'a> Scope<'a> {
             .bind(selection.until_ms)
             .bind(selection.ids().map(json))
             .bind(selection.error().map(|search| search.text))
-            .bind(selection.due_after_ms)
-            .bind(selection.due_by_ms)
     }
 }
 

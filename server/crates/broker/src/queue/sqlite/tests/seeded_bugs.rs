@@ -235,6 +235,10 @@ impl Engine for FaultyEngine {
         self.engine.ids_after(queue, after, limit)
     }
 
+    fn ids<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<Vec<MessageId>>> {
+        self.engine.ids(selection)
+    }
+
     fn count<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
         self.engine.count(selection)
     }
