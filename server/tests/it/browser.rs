@@ -19,6 +19,7 @@ mod edges;
 mod external;
 mod first_steps;
 mod gallery;
+mod handler_page;
 mod handlers;
 mod jobs;
 mod labs;

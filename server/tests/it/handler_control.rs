@@ -1,11 +1,15 @@
 //! Changes of the service while Cleave runs: stopped, started and restarted handlers, and queued edges.
 
+mod removal;
+
+use cleave_protocol::api::dependents::Withdrawal;
+use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::HandlerDetail;
 use cleave_protocol::api::queues::Queue;
 use http::Method;
 use serde_json::json;
 
-use crate::support::{Home, RULES, Req, cleave, wait_for};
+use crate::support::{Home, RULES, Req, card_form, cleave, wait_for};
 
 fn detail(home: &Home, name: &str) -> HandlerDetail {
     home.api.get(&format!("/api/v1/handlers/{name}"))
@@ -34,6 +38,67 @@ fn stopped_handler_serves_again_after_its_start() {
     cleave(&["handler", "start", "ad", "--server", &server]).ok();
     call_ad(&home).unwrap();
     assert!(!detail(&home, "ad").handler.stopped);
+}
+
+#[test]
+fn stopped_handler_keeps_its_place_and_is_called_stopped() {
+    let home = Home::shop().start();
+    let run = |line: &str| cleave(&Vec::from_iter(line.split(' ').chain(["--server", &home.url()])));
+    let place = |name: &str| home.placement().handlers[&name.parse().unwrap()].clone();
+    home.place(&json!({ "mode": "groups", "groups": [["payment"], ["ad", "checkout"]] }));
+
+    let said = run("handler stop payment").ok().stdout;
+    assert!(said.contains("Calls from `checkout` will fail."), "{said}");
+    run("handler stop ad").ok();
+    run("handler stop email").ok();
+    run("place --split cart").ok();
+    assert!(place("payment").is_stopped() && home.placement().settled);
+    assert_eq!(place("payment").desired_node.as_str(), "payment");
+    assert_eq!(place("ad").desired_nodes, place("checkout").nodes);
+    let layout = home.api.fetch(&endpoints::MAP.with("width", 1200));
+    let drawn = layout
+        .handlers
+        .iter()
+        .find(|drawn| drawn.name.as_str() == "payment");
+    assert_eq!(drawn.unwrap().node.as_str(), "payment");
+
+    // The caller runs in a child, the call by interface on the home node.
+    let mut visitor = home.visitor();
+    visitor.add("storm-kettle", 1);
+    let page = visitor
+        .post("/cart/checkout", &card_form("robin@harbour.example"))
+        .text();
+    for text in [page, call_ad(&home).unwrap_err(), run("handler ls").ok().stdout] {
+        assert!(
+            text.contains("is stopped") && !text.contains("component that exports"),
+            "{text}"
+        );
+    }
+    let handlers = home.handlers();
+    let question = Withdrawal::Deletion.question(&"email".parse().unwrap(), &handlers);
+    assert!(question.contains("Calls from `checkout` will wait"), "{question}");
+
+    run("handler start payment").ok();
+    assert_eq!(home.wait_serving("payment").nodes[0].as_str(), "payment");
+    home.visitor().buy_something();
+    home.wait_queue("checkout.email", |queue| {
+        format!("{queue:?}").contains("`email` is stopped")
+    });
+
+    let failed = || home.api.fetch(&endpoints::STATUS).failed_requests_per_s;
+    let said = run("handler stop frontend").ok().stdout;
+    assert!(
+        said.contains("Requests to `/` and `/~frontend/` will fail."),
+        "{said}"
+    );
+    wait_for("failed requests", || {
+        let problem = home
+            .ingress
+            .send(Req::get("/").header("accept", "application/json"))
+            .problem(503);
+        assert!(problem.detail.starts_with("`frontend` is stopped"), "{problem:?}");
+        (failed() > 0.0).then_some(()).ok_or_else(String::new)
+    });
 }
 
 #[test]

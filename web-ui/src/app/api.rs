@@ -86,6 +86,12 @@ pub async fn send<Q, B: Serialize, R: DeserializeOwned>(
     parse(&escape_bidi(request(method, endpoint.url(), body).await?))
 }
 
+/// Like [`fetch`], for a `POST` that compiles and so can take as long as an upload.
+pub async fn fetch_slowly<Q, R: DeserializeOwned>(endpoint: &Endpoint<Q, (), R>) -> Result<R, Problem> {
+    let body = js_sys::Array::of1(&js_sys::Uint8Array::from(b"{}".as_slice()));
+    send_pieces(endpoint, "application/json", &body, drop).await
+}
+
 /// Uploads a file. `progress` receives the share that was sent, from 0 to 1.
 pub async fn upload<Q, B, T: DeserializeOwned>(
     endpoint: &Endpoint<Q, B, T>,

@@ -111,6 +111,7 @@ fn node_routes() -> Router<AppState> {
         .serve(endpoints::HANDLER, handlers::show)
         .serve(endpoints::DEPLOY_HANDLER, handlers::put)
         .serve(endpoints::DEPLOY_HANDLERS, handlers::put_all)
+        .serve(endpoints::DEPLOY_PARTS, handlers::deploy_parts)
         .serve(endpoints::DELETE_HANDLER, handlers::delete)
         .serve(endpoints::HANDLER_LOGS, logs::of_handler)
         .serve(endpoints::RESTART_HANDLER, control(HandlerAction::Restart))

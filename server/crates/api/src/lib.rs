@@ -226,6 +226,9 @@ pub trait HomeApi: HomeState {
         command: CanaryCommand,
     ) -> BoxFuture<'_, Result<(), Rejection>>;
 
+    /// Reads a handler's file in the handlers folder.
+    fn handler_file(&self, name: HandlerName) -> BoxFuture<'_, Result<Vec<u8>, Rejection>>;
+
     /// Deletes a handler's file and waits until the handler is removed. Returns false if there is none.
     fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, Result<bool, Rejection>>;
 

@@ -423,6 +423,10 @@ impl HomeApi for FakeHome {
         UsageHistory::default()
     }
 
+    fn handler_file(&self, _: HandlerName) -> BoxFuture<'_, Result<Vec<u8>, Rejection>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     fn delete_handler(&self, wanted: HandlerName) -> BoxFuture<'_, Result<bool, Rejection>> {
         Box::pin(async move { Ok(wanted == name("till")) })
     }

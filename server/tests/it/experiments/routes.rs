@@ -46,6 +46,7 @@ const REQUESTS: &str = r#"
     PUT /edges/delivery {"edge":"checkout -> email","via":"call"} => the delivery of an edge was changed
     POST /call/currency/supported-currencies {} => counted
     POST /call/shop:currency/currency/supported-currencies {} => counted
+    POST /handlers/currency/parts {} => refused
     POST /handlers/currency/runs {} => refused
     POST /call-measurements {"protocol":"json","interface":"shop:catalog/catalog","function":"list-products"} => /call-
     POST /queues/notes/messages {"text":"a"} => counted

@@ -39,6 +39,10 @@ pub(super) async fn put(
         }],
         migrates: query.migrate == Some(true),
     };
+    deploy_one(&app, deployment).await
+}
+
+async fn deploy_one(app: &AppState, deployment: Deployment) -> JsonResult<Handler> {
     let deployed = app.home.put_handlers(deployment).await;
     let mut handlers = deployed.map_err(|error| error.rejection)?;
     Ok(Json(handlers.pop().expect("each file has its handler")))
@@ -67,6 +71,40 @@ pub(super) async fn put_all(
         migrates: query.migrate == Some(true),
     };
     Ok(single_page(app.home.put_handlers(deployment).await?))
+}
+
+pub(super) async fn deploy_parts(
+    app: AppState,
+    PathParam(name): PathParam<HandlerName>,
+    _: JsonBody<EmptyBody>,
+) -> JsonResult<Handler> {
+    let handler = find_handler(&app, &name)?.handler;
+    if handler.is_apart() {
+        return Ok(Json(handler));
+    }
+    let obstacle = match &handler.composition {
+        _ if handler.refused.is_some() || handler.compiling.is_some() => {
+            Some("its file in the handlers folder is not the version that serves".to_owned())
+        }
+        Some(composition) => (!composition.can_come_apart()).then(|| composition.describe()),
+        None => Some("it has no composed file".to_owned()),
+    };
+    if let Some(obstacle) = obstacle {
+        return Err(ApiError::invalid(format!(
+            "`{name}` cannot be deployed as parts: {obstacle}; deploy a composed file with `cleave deploy FILE --parts`"
+        )));
+    }
+
+    let file = HandlerFile {
+        bytes: app.home.handler_file(name.clone()).await?.into(),
+        name,
+        as_parts: true,
+    };
+    let deployment = Deployment {
+        files: vec![file],
+        migrates: false,
+    };
+    deploy_one(&app, deployment).await
 }
 
 pub(super) async fn delete(

@@ -27,6 +27,7 @@ use cleave_protocol::api::nodes::{Node, UsageHistory};
 use cleave_protocol::api::{Page, Status};
 use cleave_protocol::control::RejectionCounters;
 use cleave_protocol::{EdgePattern, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName};
+use cleave_runtime::load_component::read_file;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
@@ -345,6 +346,15 @@ impl HomeApi for Home {
         command: CanaryCommand,
     ) -> BoxFuture<'_, Result<(), Rejection>> {
         self.run_canary_command(name, command).boxed()
+    }
+
+    fn handler_file(&self, name: HandlerName) -> BoxFuture<'_, Result<Vec<u8>, Rejection>> {
+        let path = self.handlers.listed_path(&name);
+        async move {
+            let read = tokio::task::spawn_blocking(move || read_file(&path)).await;
+            read.map_err(|error| Rejection::new(error.to_string(), "then try again"))?
+        }
+        .boxed()
     }
 
     fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, Result<bool, Rejection>> {

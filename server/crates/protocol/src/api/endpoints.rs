@@ -87,6 +87,8 @@ endpoints! {
     /// Deploys several components in one step: all of them, or none. The `pointer` of a rejection names its field.
     DEPLOY_HANDLERS: PATCH "/handlers", Admin, query deployment::DeploymentQuery, body deployment::WasmForm
         => Page<handlers::Handler>;
+    /// Deploys the composed file of a handler again, as its parts.
+    DEPLOY_PARTS: POST "/handlers/{name}/parts", Admin => handlers::Handler;
     /// Removes a handler and its file.
     DELETE_HANDLER: DELETE "/handlers/{name}", Admin => ();
     /// Searches the log lines of a handler.

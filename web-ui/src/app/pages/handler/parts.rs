@@ -2,9 +2,12 @@
 
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::composition::Composition;
+use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::Handler;
 use leptos::prelude::*;
+use leptos::task::spawn_local;
 
+use crate::app::api;
 use crate::app::components::{badges, next_steps, prose};
 use crate::app::live::live;
 use crate::{format, headlines};
@@ -57,7 +60,7 @@ fn body(name: &HandlerName, file: &ComposedFile) -> AnyView {
 
     let step = file.composition.step(name, &format::shell_word(&file.file_name));
     if file.composition.can_come_apart() {
-        return next_steps::list(&[step]);
+        return view! { {next_steps::list(&[step])} {take_apart_button(name)} }.into_any();
     }
 
     let links = Vec::from_iter(file.inner_parts.iter().map(badges::handler_link));
@@ -65,6 +68,31 @@ fn body(name: &HandlerName, file: &ComposedFile) -> AnyView {
     view! {
         <p>{prose::with_code(&headlines::sentence(&step.text))}</p>
         <p class="buttons" hidden=is_empty>{links}</p>
+    }
+    .into_any()
+}
+
+fn take_apart_button(name: &HandlerName) -> AnyView {
+    let is_busy = RwSignal::new(false);
+    let error = RwSignal::new(None::<String>);
+    let endpoint = endpoints::DEPLOY_PARTS.at(name);
+    let press = move |_| {
+        is_busy.set(true);
+        let endpoint = endpoint.clone();
+        spawn_local(async move {
+            let problem = api::fetch_slowly(&endpoint).await.err();
+            // The card of the parts may have replaced the button.
+            let _ = error.try_set(problem.as_ref().map(api::problem_text));
+            let _ = is_busy.try_set(false);
+        });
+    };
+    view! {
+        <p class="buttons">
+            <button class="btn small go" type="button" data-action="deploy-parts" disabled=move || is_busy.get() on:click=press>
+                {move || if is_busy.get() { "Deploying …" } else { "Deploy as parts" }}
+            </button>
+            {prose::alert(error)}
+        </p>
     }
     .into_any()
 }

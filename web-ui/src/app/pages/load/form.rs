@@ -26,18 +26,26 @@ pub fn card(test: CurrentTest) -> AnyView {
         error: RwSignal::new(None),
     };
     let live = live();
+    let is_starting = StoredValue::new(false);
     let submit = move |event: leptos::ev::SubmitEvent| {
         event.prevent_default();
+        // The second click of a double click.
+        if is_starting.get_value() {
+            return;
+        }
+
         let request = state
             .form
             .with_untracked(|form| form.request(&current_placement(live)));
         match request {
             Ok(request) => {
                 state.error.set(None);
+                is_starting.set_value(true);
                 spawn_local(async move {
                     if let Err(error) = start(test, &request).await {
                         let _ = state.error.try_set(Some(("", error)));
                     }
+                    let _ = is_starting.try_set_value(false);
                 });
             }
             Err(error) => state.error.set(Some(error)),
