@@ -1,10 +1,9 @@
 //! Turns recorded latencies into totals and rounds. Nothing here does I/O.
 //!
-//! Not here: intervals and verdicts, which `cleave_common::statistics` calculates, except for the `exact` tests of diffs.
+//! Not here: intervals and verdicts, which `cleave_common::statistics` calculates.
 
 pub mod bottleneck;
 pub(crate) mod distribution;
-pub(crate) mod exact;
 pub mod knee;
 pub mod rounds;
 pub mod services;

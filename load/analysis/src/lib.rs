@@ -1,4 +1,5 @@
 //! Finds in traces what requests wait for, and chooses and judges cuts. Measurements and predictions share these rules.
+//! It also finds where two answers differ.
 //!
 //! Invariant: nothing here does I/O or reads a clock.
 
@@ -8,5 +9,6 @@ pub mod statements;
 pub mod survey;
 #[cfg(any(test, feature = "test-util"))]
 pub mod test_traces;
+pub mod tokens;
 pub mod traced_calls;
 pub mod verdict;

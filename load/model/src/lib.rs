@@ -1,6 +1,7 @@
 //! What a run sends: a `scenario` defines the requests, and a `schedule` their times.
 
 pub mod cookies;
+pub mod mix;
 pub mod scenario;
 pub mod schedule;
 pub mod secrets;

@@ -4,7 +4,6 @@
 //! can have a focus. So the side gets the scenario's own mix, as near to the named rate as the machine allows. The other
 //! sides are idle meanwhile, so the home node can be measured too.
 
-mod mix;
 mod obstacles;
 mod rates;
 
@@ -15,6 +14,7 @@ use anyhow::{Context, bail, ensure};
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::meter::Meter;
 use cleave_load_generator::open_loop::{self, OpenLoopPlan};
+use cleave_load_model::mix;
 use cleave_load_model::schedule::Arrivals;
 use cleave_report::format::{self, significant};
 

@@ -13,7 +13,6 @@ pub(super) mod contracts;
 pub mod finding;
 mod replay;
 pub mod report;
-mod tokens;
 
 use std::collections::BTreeMap;
 use std::ops::Range;

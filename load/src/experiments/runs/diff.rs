@@ -10,6 +10,7 @@ mod operations;
 
 use std::cmp::Reverse;
 
+use cleave_common::statistics::exact::Failures;
 use cleave_common::statistics::{
     Difference, Estimate, OBSERVATIONS_MIN, Series, Test, Verdict, mean, standard_deviation,
 };
@@ -23,7 +24,6 @@ use crate::reports::calls::OperationCalls;
 use crate::reports::diff::{CallsDiff, Change, CostChange, Metric, MetricDiff, PlacementDiff, RunDiff};
 use crate::reports::report::{PlacementResult, Report};
 use crate::statistics::distribution::has_quantile;
-use crate::statistics::exact::Failures;
 use crate::statistics::timeline::TimeSlice;
 
 /// Default of [`Baseline::tolerance`].

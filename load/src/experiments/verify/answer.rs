@@ -12,12 +12,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cleave_load_analysis::tokens::{self, Hunk};
 use cleave_load_generator::client::{self, Failure, Response};
 use cleave_load_model::schedule::splitmix64;
 use http::header::HeaderMap;
 
 use super::finding::FindingKind;
-use super::tokens::{self, Hunk};
 
 /// Number of bytes of a body that are compared.
 pub(super) const BODY_BYTES_MAX: usize = 64 << 10;

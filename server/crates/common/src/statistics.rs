@@ -8,6 +8,7 @@
 
 mod estimate;
 mod evidence;
+pub mod exact;
 mod percentiles;
 pub mod student;
 

@@ -7,12 +7,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use cleave_common::statistics::exact::{self, Failures};
 use cleave_common::statistics::{Test, Verdict, mean};
 
 use super::{ERRORS_MARGIN, including_0};
 use crate::reports::diff::{Change, EdgeTimeDiff, Metric, MetricDiff, OperationDiff};
 use crate::reports::report::{OperationStats, PlacementResult};
-use crate::statistics::exact::{self, Failures};
 
 /// Smallest share of the change of an operation for which an edge is named.
 const EDGE_SHARE_MIN: f64 = 0.5;

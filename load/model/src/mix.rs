@@ -8,7 +8,7 @@ const CYCLE_MAX: u64 = 10_000;
 
 /// Returns indexes of operations that have the mix of these weights, each spread evenly. So does any start of them, as
 /// nearly as its length allows.
-pub(super) fn cycle(weights: &[u32]) -> Vec<usize> {
+pub fn cycle(weights: &[u32]) -> Vec<usize> {
     let weights: Vec<u64> = weights.iter().copied().map(u64::from).collect();
     let sum: u64 = weights.iter().sum();
     let Some(rarest) = weights.iter().copied().filter(|weight| *weight > 0).min() else {

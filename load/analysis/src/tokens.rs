@@ -8,15 +8,15 @@ use similar::{Algorithm, DiffOp, DiffTag};
 
 /// A part in which two token lists differ.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Hunk {
+pub struct Hunk {
     /// Tokens of the first list; empty for an insertion.
-    pub(super) old: Range<usize>,
+    pub old: Range<usize>,
     /// Tokens of the second list; empty for a deletion.
-    pub(super) new: Range<usize>,
+    pub new: Range<usize>,
 }
 
 /// Splits a text. The tokens joined together are the text again.
-pub(super) fn split(text: &str) -> Vec<&str> {
+pub fn split(text: &str) -> Vec<&str> {
     let mut tokens = Vec::with_capacity(text.len() / 4);
     let mut rest = text;
     while let Some(first) = rest.chars().next() {
@@ -50,12 +50,12 @@ fn word_len(text: &str) -> usize {
 }
 
 /// Returns true if a token is a word, not a separator.
-pub(super) fn is_word(token: &str) -> bool {
+pub fn is_word(token: &str) -> bool {
     token.starts_with(char::is_alphanumeric)
 }
 
 /// Returns the parts in which two lists differ, in order.
-pub(super) fn diff(old: &[&str], new: &[&str]) -> Vec<Hunk> {
+pub fn diff(old: &[&str], new: &[&str]) -> Vec<Hunk> {
     similar::capture_diff_slices(Algorithm::Myers, old, new)
         .iter()
         .map(DiffOp::as_tag_tuple)
