@@ -92,13 +92,7 @@ pub async fn run(rank: &Rank, lease: &Lease) -> anyhow::Result<Report> {
     let mix = samples::mix(&rank.options.scenario);
     let survey = survey_monolith(rank, &driver, &mix, lease).await?;
     let cuts = rank.choose_cuts(&survey, &deployed)?;
-    let found = driver
-        .api
-        .placement()
-        .await
-        .context("read the placement")?
-        .desired;
-    let cut_sides = cuts.iter().map(|cut| rank.side_of(cut, &found));
+    let cut_sides = cuts.iter().map(|cut| rank.side_of(cut));
     let sides: Vec<Side> = [rank.base.clone()].into_iter().chain(cut_sides).collect();
 
     if !cuts.is_empty() {
@@ -205,22 +199,16 @@ impl Rank {
         Ok(cuts)
     }
 
-    /// `found` is the operator's placement.
-    fn side_of(&self, cut: &Cut, found: &Placement) -> Side {
-        let mut placement = Placement {
+    fn side_of(&self, cut: &Cut) -> Side {
+        let placement = Placement {
             mode: Mode::Groups,
             groups: vec![cut.handlers().to_vec()],
             ..self.base.placement.clone()
         };
-        // The cut would take the operator's replicas, and survive the kill of one.
-        if !found.replicas.is_empty() {
-            placement.replicas = cut
-                .handlers()
-                .iter()
-                .map(|handler| (handler.clone(), 1))
-                .collect();
+        Side {
+            split_off: cut.handlers().to_vec(),
+            ..Side::new(format!("{cut}-apart"), placement)
         }
-        Side::new(format!("{cut}-apart"), placement)
     }
 }
 

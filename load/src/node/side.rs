@@ -21,6 +21,9 @@ pub struct Side {
     /// Edges that are direct or queued.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub via: BTreeMap<EdgePattern, Delivery>,
+    /// Handlers that a cut has moved. They take no replicas from the operator.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub split_off: Vec<HandlerName>,
 }
 
 /// The sections of `cleave.toml` that describe a side.
@@ -117,6 +120,17 @@ impl Side {
         })
     }
 
+    /// Returns the placement to request, if the operator has set `found`.
+    ///
+    /// A cut has one process. With replicas, it would show their cost too, and survive the kill of one.
+    pub fn requested_placement(&self, found: &Placement) -> Placement {
+        let mut found = found.clone();
+        found
+            .replicas
+            .retain(|handler, _| !self.split_off.contains(handler));
+        requested_placement(&self.placement, &found)
+    }
+
     /// Returns this side without policies, and with them.
     pub fn without_and_with_policies(&self) -> [Self; 2] {
         [Some(false), Some(true)].map(|policies| Self {
@@ -208,6 +222,19 @@ mod tests {
         };
         assert_eq!(scaled(Mode::Together), "groups [ad, cart], ad ×2, cart ×2");
         assert_eq!(scaled(Mode::Apart), "apart, cart ×2");
+    }
+
+    #[test]
+    fn cut_takes_no_replicas_from_the_operator() {
+        let found = Placement {
+            replicas: ["ad", "cart"].map(|name| (name.parse().unwrap(), 2)).into(),
+            ..Placement::default()
+        };
+        let side = Side {
+            split_off: vec!["cart".parse().unwrap()],
+            ..Side::of_mode(Mode::Apart)
+        };
+        assert_eq!(side.requested_placement(&found).to_string(), "apart, ad ×2");
     }
 
     #[test]

@@ -2,13 +2,14 @@
 
 use anyhow::Context;
 use cleave_protocol::api::experiments::Overlay;
+use cleave_protocol::api::nodes::Node;
 use cleave_protocol::api::placement::{Mode, Placement};
 use http::HeaderValue;
 use parking_lot::Mutex;
 
 use crate::node::api::Api;
 use crate::node::lease::{Lease, header_value};
-use crate::node::side::{Side, requested_placement};
+use crate::node::side::Side;
 
 /// Stands for the token of a side that has not started. The node refuses it, so no request reaches the operator's handlers.
 pub(crate) const NO_TOKEN: HeaderValue = HeaderValue::from_static("none");
@@ -51,7 +52,7 @@ impl<'l> Sides<'l> {
     /// Returns true if a side has network emulation on any edge.
     pub fn emulates_network(&self) -> bool {
         let mut sides = self.sides.iter();
-        sides.any(|side| requested_placement(&side.placement, &self.found).has_emulation())
+        sides.any(|side| side.requested_placement(&self.found).has_emulation())
     }
 
     /// Starts all sides that do not run yet, and waits until they serve. Returns false if the stop came first.
@@ -73,6 +74,9 @@ impl<'l> Sides<'l> {
                 self.notes
                     .extend(notes.map(|note| format!("in {}, {note}", side.name)));
             }
+            if side.placement.replicas.is_empty() {
+                self.notes.extend(self.inherited_replicas(side, &ready.nodes));
+            }
         }
         Ok(true)
     }
@@ -82,7 +86,7 @@ impl<'l> Sides<'l> {
         let side = &self.sides[side];
         Overlay {
             side: side.name.clone(),
-            placement: Some(requested_placement(&side.placement, &self.found)),
+            placement: Some(side.requested_placement(&self.found)),
             emulates_only_between_handlers: self.emulates_only_between_handlers,
             policies: side.policies,
             via: side.via.clone(),
@@ -128,6 +132,23 @@ impl<'l> Sides<'l> {
     /// Returns a client that reads the figures of a side.
     pub fn api(&self, side: usize) -> Api {
         self.api.of_side(&self.lease.id(), &self.sides[side].name)
+    }
+
+    /// Names the handlers that have replicas only because the operator has set them.
+    fn inherited_replicas(&self, side: &Side, nodes: &[Node]) -> Vec<String> {
+        let notes = self.found.replicas.keys().filter_map(|handler| {
+            let count = nodes
+                .iter()
+                .filter(|node| node.handlers.contains(handler))
+                .count();
+            (count > 1).then(|| {
+                format!(
+                    "in {}, `{handler}` has {count} replicas, as set for the node; a kill ends only one",
+                    side.name
+                )
+            })
+        });
+        notes.collect()
     }
 
     /// Returns true if a side has settings beside its groups. Those that it shares with a split side are meant for that

@@ -63,7 +63,6 @@ fn cut_has_one_process_whatever_replicas_the_operator_has() {
         replicas: [("cart".parse().unwrap(), 3)].into(),
         ..Placement::default()
     };
-    let side = rank(&[]).side_of(&"cart".parse().unwrap(), &found);
-    let requested = crate::node::side::requested_placement(&side.placement, &found);
-    assert_eq!(requested.to_string(), "groups [cart], cart ×1");
+    let side = rank(&[]).side_of(&"cart".parse().unwrap());
+    assert_eq!(side.requested_placement(&found).to_string(), "groups [cart]");
 }

@@ -2,7 +2,6 @@
 
 use cleave_load::node::api::Api;
 use cleave_load::node::side::Side;
-use cleave_load::node::side::requested_placement;
 use cleave_load::reports::experiment::{SideChoice, check_sides};
 use cleave_protocol::Cut;
 use cleave_protocol::api::load_tests::ComparedPlacement;
@@ -41,7 +40,7 @@ pub(super) async fn resolve(choice: &SideChoice, client: &Client) -> Result<Vec<
         let found = Deployment::read(client).await?.placement;
         for side in &mut sides {
             // A side with replicas of its own takes none from the node.
-            side.placement = requested_placement(&side.placement, &found);
+            side.placement = side.requested_placement(&found);
         }
         sides = sides
             .into_iter()
@@ -84,16 +83,25 @@ fn for_ranking(deployment: &Deployment, typed: &[Cut]) -> Result<Vec<Side>, Erro
 /// Returns the given placements, and the first of them with the split. Without any, the first is the current one without
 /// that split.
 fn with_split(deployment: &Deployment, given: &[Side], split: &[Cut]) -> Result<Vec<Side>, Error> {
-    let base = match given.first() {
+    let mut base = match given.first() {
         Some(first) => first.placement.clone(),
         None => deployment.without_split(split)?,
     };
-    let other = deployment.split(base.clone(), split)?;
+    let mut other = deployment.split(base.clone(), split)?;
     if let Some(first) = given.first().filter(|_| other == base) {
         return Err(usage!(
             "--split changes nothing in `{}`; begin --compare with another placement, such as `together`",
             first.name
         ));
+    }
+
+    // These replicas are the operator's. The base keeps those that take effect, in a group.
+    let split_off = Cut::handlers_of(split);
+    if given.is_empty() {
+        let grouped = base.groups.concat();
+        other.replicas.retain(|handler, _| !split_off.contains(handler));
+        base.replicas
+            .retain(|handler, _| !split_off.contains(handler) || grouped.contains(handler));
     }
 
     let side = |side: ComparedPlacement| Side {
@@ -102,5 +110,6 @@ fn with_split(deployment: &Deployment, given: &[Side], split: &[Cut]) -> Result<
         ..given.first().cloned().unwrap_or_default()
     };
     let [base, other] = ComparedPlacement::pair(&base, &other).map(side);
+    let other = Side { split_off, ..other };
     Ok(if given.is_empty() { vec![base, other] } else { [given, &[other]].concat() })
 }

@@ -178,3 +178,21 @@ fn replicas_of_a_monolith_share_the_requests_and_keep_their_calls() {
             .ok_or_else(|| format!("{nodes:?}"))
     });
 }
+
+#[test]
+fn split_has_one_process_whatever_the_node_has_and_other_sides_name_its_replicas() {
+    let home = Home::shop().start();
+    for line in ["place together --split cart", "scale cart=2", "place together"] {
+        super::run(&home, line).ok();
+    }
+
+    let arguments = "--compare together,apart --split cart --rate 20 --duration 1s";
+    let (named, screen) = measure(&home, SCENARIO, arguments);
+    let note = "in apart, `cart` has 2 replicas";
+    assert!(named["notes"].to_string().contains(note), "{screen}");
+
+    let (plain, _) = measure(&home, SCENARIO, "--split cart --rate 20 --duration 1s");
+    for report in [named, plain] {
+        assert_eq!(report["placements"]["cart-apart"]["processes"], 2, "{report:#}");
+    }
+}
