@@ -44,6 +44,8 @@ pub struct Target {
     tls: Option<Tls>,
     /// Token of the side of an experiment that serves the requests of the scenario.
     pub side: Option<HeaderValue>,
+    /// Share of the scenario's requests that the target may trace. The others ask it not to.
+    pub traced_share: f64,
     /// Gets the steps that are sent to it, if someone wants to see them.
     pub transcript: Option<Transcript>,
     /// Number of requests of the scenario so far, with those of setups, warm-ups and retries.
@@ -76,6 +78,7 @@ impl Target {
             host,
             tls: is_https.then(|| Tls::new(name)).transpose()?,
             side: None,
+            traced_share: 1.0,
             transcript: None,
             sent: Arc::default(),
         };

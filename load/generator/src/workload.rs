@@ -11,9 +11,9 @@ use std::time::Instant;
 use bytes::Bytes;
 use cleave_load_model::scenario::{Scenario, Step, Template, Value};
 use cleave_load_model::schedule::{Arrival, splitmix64};
-use cleave_protocol::TraceId;
 use cleave_protocol::api::experiments::SIDE_HEADER;
 use cleave_protocol::api::load_requests::CALL_TOKEN_HEADER;
+use cleave_protocol::{SpanId, TraceContext, TraceId};
 use http::{HeaderValue, Request, Uri};
 
 use crate::client::{Connection, Failure, Response, START_BYTES_MAX, Target};
@@ -37,6 +37,20 @@ pub struct Workload {
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct UnfitScenario(pub String);
+
+/// Returns a `traceparent` without the sampled flag, unless the request with this number is among the traced share.
+fn untraced_parent(number: u64, traced_share: f64) -> Option<HeaderValue> {
+    if traced_share >= 1.0 || (splitmix64(0, number) as f64) < traced_share * u64::MAX as f64 {
+        return None;
+    }
+
+    let context = TraceContext {
+        trace_id: cleave_call::telemetry::new_trace_id(),
+        span_id: SpanId(1),
+        sampled: false,
+    };
+    Some(HeaderValue::try_from(context.to_header()).expect("it has only digits and hyphens"))
+}
 
 impl Workload {
     /// Performs the operation of an arrival and appends a sample for each request. The first failure ends the
@@ -181,7 +195,10 @@ impl Workload {
         if let Some(token) = &self.target.side {
             request.headers_mut().insert(SIDE_HEADER, token.clone());
         }
-        self.target.sent.fetch_add(1, Ordering::Relaxed);
+        let number = self.target.sent.fetch_add(1, Ordering::Relaxed);
+        if let Some(untraced) = untraced_parent(number, self.target.traced_share) {
+            request.headers_mut().entry("traceparent").or_insert(untraced);
+        }
         if let Some(call) = &step.grpc {
             // Boxed, so that it does not enlarge the future of HTTP requests.
             return Box::pin(self.send_grpc(session, (step, call), request, needs_body)).await;

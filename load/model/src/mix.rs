@@ -2,6 +2,8 @@
 //!
 //! A rare operation can have half of the CPU time. Drawn at random, its number in a few seconds would be off by a third.
 
+use std::ops::Range;
+
 /// Number of times that the rarest operation must occur, so that rounding changes its share by at most 5 %.
 const RAREST_MIN: u64 = 10;
 const CYCLE_MAX: u64 = 10_000;
@@ -34,6 +36,27 @@ pub fn cycle(weights: &[u32]) -> Vec<usize> {
     cycle
 }
 
+/// Returns the places of a repeated cycle that each of `count` rounds sends: the `usual` number, and not more than the `most`.
+///
+/// Each round has whole cycles if they fit, because its mix would otherwise count as noise. If not, all rounds together
+/// have them, if they fit there.
+pub fn rounds(cycle: usize, count: usize, usual: usize, most: usize) -> Vec<Range<usize>> {
+    let (usual, most) = (usual.max(1), most.max(1));
+    let total = if cycle <= most {
+        count * usual.next_multiple_of(cycle).min(most - most % cycle)
+    } else if cycle <= count * most {
+        (count * usual)
+            .next_multiple_of(cycle)
+            .min(count * most / cycle * cycle)
+    } else {
+        count * most
+    };
+    let total = total.max(count);
+    (0..count)
+        .map(|round| round * total / count..(round + 1) * total / count)
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -48,6 +71,14 @@ mod tests {
     fn cycle_is_the_shortest_with_the_exact_mix() {
         assert_eq!(counts(&[85, 10, 5, 0]), [17, 2, 1, 0]);
         assert_eq!(counts(&[7]), [1]);
+    }
+
+    #[test]
+    fn rounds_have_whole_cycles_as_far_as_they_fit() {
+        assert_eq!(rounds(20, 3, 30, 60), [0..40, 40..80, 80..120]);
+        assert_eq!(rounds(100, 3, 30, 60), [0..33, 33..66, 66..100]);
+        assert_eq!(rounds(1_000, 3, 30, 60), [0..60, 60..120, 120..180]);
+        assert_eq!(rounds(2, 3, 0, 0), [0..1, 1..2, 2..3]);
     }
 
     #[test]

@@ -3,14 +3,19 @@
 //! The figures of the comparison would mislead: its load is light, so idle work and traces inflate the CPU time, and its mix
 //! can have a focus. So the side gets the scenario's own mix, as near to the named rate as the machine allows. The other
 //! sides are idle meanwhile, so the home node can be measured too.
+//!
+//! What does not grow with the rate must not be extrapolated. So idle work is measured apart, rounds that start instances
+//! do not count, and the same share of the requests is traced as at the named rate.
 
 mod obstacles;
 mod rates;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
+use cleave_common::statistics::OBSERVATIONS_MIN;
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::meter::Meter;
 use cleave_load_generator::open_loop::{self, OpenLoopPlan};
@@ -30,14 +35,20 @@ use crate::node::side::Side;
 use crate::node::sides::Sides;
 use crate::reports::report::Report;
 use crate::reports::sizes::{HOME, ServiceSize, ServiceUsage, Sizes, UTILIZATION};
+use crate::statistics::rounds::round_seed;
+use crate::statistics::services::{CpuBlocks, Period, ServiceTotals};
 use crate::statistics::totals::PlacementTotals;
 
 /// Length of a block that tries a rate. It also warms the side up for that.
 const PROBE: Duration = Duration::from_secs(1);
-/// Usual length of the measurement.
-const MEASURED: Duration = Duration::from_secs(4);
-/// Length up to which it grows, so that it has the whole mix.
-const MEASURED_MAX: Duration = Duration::from_secs(10);
+/// Usual length of a round of the measurement, and of one without requests.
+const ROUND: Duration = Duration::from_secs(1);
+/// Number of the rounds without requests. The first can have work that the comparison has left.
+const IDLE_ROUNDS: usize = 2;
+/// Most rounds that are repeated because they have started instances.
+const COLD_ROUNDS_MAX: usize = 3;
+/// Length up to which the measurement grows, so that it has the whole mix.
+const MEASURED_MAX: Duration = Duration::from_secs(12);
 /// Time after which the search for a rate gives up.
 const SEARCH_MAX: Duration = Duration::from_secs(45);
 /// Time after a block in which late operations are sent, and in which its messages must be processed.
@@ -108,15 +119,17 @@ fn of_comparison(report: &Report, side: &str) -> anyhow::Result<(Sizes, Vec<Serv
         requests: result.requests,
         ..Sizes::default()
     };
-    let services = [home()].into_iter().chain(result.services.iter().cloned());
+    let services = [home(ServiceUsage::default())]
+        .into_iter()
+        .chain(result.services.iter().cloned());
     Ok((sizes, services.collect()))
 }
 
-fn home() -> ServiceUsage {
+fn home(usage: ServiceUsage) -> ServiceUsage {
     ServiceUsage {
         name: HOME.to_owned(),
         processes: 1,
-        ..ServiceUsage::default()
+        ..usage
     }
 }
 
@@ -139,6 +152,12 @@ async fn measure(
         cycle: mix::cycle(&options.scenario.weights()).into(),
     };
     run.driver.phase(format!("{name}: measuring the size"));
+    let idle = lease
+        .stop
+        .or_stopped(measure_idle(&mut run.driver))
+        .await
+        .context(STOPPED)?;
+    Arc::make_mut(&mut run.driver.work).target.traced_share = traced_share(&whole.sampling, rate_per_s);
     warm_up::run(&mut run.driver, name, warm_up::USERS).await;
     let (block, overloaded_per_s) = run.search(rate_per_s).await?;
     ensure!(lease.is_undisturbed().await, STOPPED);
@@ -160,7 +179,40 @@ async fn measure(
         services: Vec::new(),
     };
     notes.extend(block.notes(run.cycle.len()));
-    Ok((sizes, block.services()))
+    Ok((sizes, block.services(&idle)))
+}
+
+/// Returns the share of the requests that a node with this `sampling` traces at a rate.
+fn traced_share(sampling: &str, rate_per_s: f64) -> f64 {
+    let limit = sampling
+        .strip_suffix("/s")
+        .and_then(|limit| limit.parse::<f64>().ok());
+    limit.map_or(1.0, |limit| (limit / rate_per_s).min(1.0))
+}
+
+/// What the services and the home node use without requests.
+#[derive(Default)]
+struct Idle {
+    services: ServiceTotals,
+    home: CpuBlocks,
+}
+
+async fn measure_idle(driver: &mut Driver<'_>) -> Idle {
+    let mut idle = Idle::default();
+    for _ in 0..IDLE_ROUNDS {
+        let before = driver.meter.read().await;
+        let began = Instant::now();
+        tokio::time::sleep(ROUND).await;
+        let after = driver.meter.read().await;
+
+        let period = Period {
+            seconds: began.elapsed().as_secs_f64(),
+            served: 0,
+        };
+        idle.services.add_cpu_time(&before, &after, period);
+        idle.home.add(after.home_cpu_seconds_since(&before), period);
+    }
+    idle
 }
 
 /// State of a running measurement.
@@ -172,11 +224,12 @@ struct Run<'r> {
     cycle: Arc<[usize]>,
 }
 
-/// What the side has done at one rate, until its last message was processed.
+/// What the side has done in the rounds at one rate, each until its last message was processed.
+#[derive(Default)]
 struct Block {
     rate_per_s: f64,
     totals: PlacementTotals,
-    home_cpu_seconds: Option<f64>,
+    home: CpuBlocks,
     /// The reading at its end.
     after: ServerStats,
     /// Requests that the handlers of the operator have served meanwhile.
@@ -194,8 +247,7 @@ impl Run<'_> {
 
         let deadline = Instant::now() + SEARCH_MAX;
         while search.has_ended || Instant::now() < deadline {
-            let operations = self.operations(search.rate_per_s, search.has_ended);
-            let block = self.run_block(search.rate_per_s, operations).await?;
+            let block = self.run_block(search.rate_per_s, search.has_ended).await?;
             let probe = block.probe(&self.driver);
             if search.has_ended && matches!(probe, Probe::Served { .. }) {
                 return Ok((block, search.overloaded_per_s));
@@ -218,21 +270,46 @@ impl Run<'_> {
         Ok(speed.per_s / 2.0)
     }
 
-    /// Returns the number of operations of a block. A measurement has whole cycles, if one fits.
-    fn operations(&self, rate_per_s: f64, is_measurement: bool) -> usize {
-        let per_s = rate_per_s / self.driver.work.scenario.mean_steps();
-        let within = |time: Duration| ((per_s * time.as_secs_f64()).round() as usize).max(1);
-        if is_measurement {
-            within(MEASURED)
-                .next_multiple_of(self.cycle.len())
-                .min(within(MEASURED_MAX))
+    /// Sends the rounds of a measurement, or the one of a probe. A backlog ends them.
+    async fn run_block(&mut self, rate_per_s: f64, is_measurement: bool) -> anyhow::Result<Block> {
+        let scenario = &self.driver.work.scenario;
+        let mut block = Block {
+            rate_per_s,
+            totals: PlacementTotals::new(self.name, scenario.operations.len()),
+            ..Block::default()
+        };
+        let within =
+            |time: Duration| (rate_per_s / scenario.mean_steps() * time.as_secs_f64()).round() as usize;
+        let (rounds, mut repetitions) = if is_measurement {
+            let most = within(MEASURED_MAX).div_ceil(OBSERVATIONS_MIN);
+            (
+                mix::rounds(self.cycle.len(), OBSERVATIONS_MIN, within(ROUND), most),
+                COLD_ROUNDS_MAX,
+            )
         } else {
-            within(PROBE)
+            (mix::rounds(1, 1, within(PROBE), usize::MAX), 0)
+        };
+
+        for (round, operations) in rounds.into_iter().enumerate() {
+            let plan = self.plan(rate_per_s, round, operations);
+            while !self.run_round(&plan, round, repetitions > 0, &mut block).await? {
+                repetitions -= 1;
+            }
+            if block.has_backlog {
+                break;
+            }
         }
+        Ok(block)
     }
 
-    async fn run_block(&mut self, rate_per_s: f64, operations: usize) -> anyhow::Result<Block> {
-        let plan = self.plan(rate_per_s, operations);
+    /// Adds a round to a block. Returns false instead if it `must_be_warm`, and has started instances.
+    async fn run_round(
+        &mut self,
+        plan: &OpenLoopPlan,
+        round: usize,
+        must_be_warm: bool,
+        block: &mut Block,
+    ) -> anyhow::Result<bool> {
         ensure!(
             self.wait_for_messages(BACKLOG_MAX).await?,
             "the handlers of `{}` have not processed their earlier messages in {BACKLOG_MAX:?}; see `cleave queue ls`",
@@ -240,41 +317,52 @@ impl Run<'_> {
         );
         let operator = self.driver.api.of_operator();
         let requests_before = operator.request_count().await?;
+        let cold_starts = warm_up::count_cold_starts(&self.driver.api).await;
 
         // The readings enclose all work of the requests, also that of their messages.
         let before = self.driver.meter.read().await;
+        let began = Instant::now();
         let Driver { stop, sink, .. } = self.driver;
-        let mut outcome = open_loop::run(&plan, &mut StatsReader::client_only(), stop, sink).await?;
-        let has_backlog = !self.wait_for_messages(DRAIN_MAX).await?;
-        let after = self.driver.meter.read_at_end().await;
+        let mut outcome = open_loop::run(plan, &mut StatsReader::client_only(), stop, sink).await?;
+        block.has_backlog = !self.wait_for_messages(DRAIN_MAX).await?;
+        let after = self.driver.meter.read().await;
+        let period = Period {
+            seconds: began.elapsed().as_secs_f64(),
+            served: outcome.recorder.served(),
+        };
         ensure!(!stop.is_stopped(), STOPPED);
 
-        let home_cpu_seconds = after.home_cpu_seconds_since(&before);
-        (outcome.before, outcome.after) = (before, after);
-        let mut totals = PlacementTotals::new(self.name, plan.work.scenario.operations.len());
-        totals.add_block(&outcome, 0);
+        let is_cold = warm_up::count_cold_starts(&self.driver.api).await != cold_starts;
+        if must_be_warm && is_cold && !block.has_backlog {
+            return Ok(false);
+        }
 
+        block.home.add(after.home_cpu_seconds_since(&before), period);
+        (outcome.before, outcome.after, outcome.elapsed_seconds) = (before, after, period.seconds);
+        block.totals.add_block(&outcome, round);
+
+        // Reading the memory takes CPU time, so it lies between the rounds.
+        block.after = self.driver.meter.read_at_end().await;
+        block.totals.add_memory(&block.after);
         let counts = operator.request_count().await?.zip(requests_before);
-        Ok(Block {
-            rate_per_s,
-            totals,
-            home_cpu_seconds,
-            after: outcome.after,
-            other_requests: counts.map_or(0, |(now, before)| now.saturating_sub(before)),
-            has_backlog,
-        })
+        block.other_requests += counts.map_or(0, |(now, before)| now.saturating_sub(before));
+        Ok(true)
     }
 
-    /// Returns a block with exactly so many operations. They arrive at random, so that they overlap as real ones do.
-    fn plan(&self, rate_per_s: f64, operations: usize) -> OpenLoopPlan {
+    /// Returns a round with exactly these places of the repeated cycle. They arrive at random, so that they overlap as
+    /// real operations do.
+    fn plan(&self, rate_per_s: f64, round: usize, places: Range<usize>) -> OpenLoopPlan {
         let label = format!("size of {}, {}/s", self.name, significant(rate_per_s));
+        let mut cycle = self.cycle.to_vec();
+        cycle.rotate_left(places.start % self.cycle.len());
         let mut plan = OpenLoopPlan {
+            seed: round_seed(self.driver.options.seed, round),
             arrivals: Arrivals::Poisson,
-            turns: Some(Arc::clone(&self.cycle)),
+            turns: Some(cycle.into()),
             drain_max: Some(DRAIN_MAX),
             ..self.driver.plan(&label, rate_per_s, Duration::ZERO, PROBE)
         };
-        let first_unsent = plan.schedule(plan.seed, None, Duration::MAX).nth(operations);
+        let first_unsent = plan.schedule(plan.seed, None, Duration::MAX).nth(places.len());
         plan.duration = first_unsent.map_or(PROBE, |arrival| Duration::from_nanos(arrival.at_ns));
         plan
     }
@@ -309,21 +397,16 @@ impl Block {
     }
 
     /// Returns what each service has used, the home node first.
-    fn services(&self) -> Vec<ServiceUsage> {
-        let served = self.totals.recorder.served();
+    fn services(&self, idle: &Idle) -> Vec<ServiceUsage> {
         let of_home = self.after.home.as_ref();
         let home = ServiceUsage {
-            cpu_seconds_per_request: self
-                .home_cpu_seconds
-                .filter(|_| served > 0)
-                .map(|seconds| seconds / served as f64),
             memory_bytes: of_home.and_then(|usage| usage.memory_bytes),
             resident_bytes: of_home.and_then(|usage| usage.resident_bytes),
-            ..home()
+            ..home(self.home.usage(Some(&idle.home)))
         };
         [home]
             .into_iter()
-            .chain(self.totals.services.per_request(served))
+            .chain(self.totals.services.per_request(Some(&idle.services)))
             .collect()
     }
 

@@ -387,9 +387,7 @@ impl PlacementResult {
             memory_bytes: totals.memory_bytes,
             processes: totals.processes,
             // If a reading is missing, so is a part of each sum.
-            services: totals
-                .services
-                .per_request(if totals.cpu_seconds.is_some() { served } else { 0 }),
+            services: totals.services.per_request(None),
             other_machines: Some(totals.other_machines).filter(|count| *count > 0),
             cores: Cores::from_totals(totals),
             operations: operations

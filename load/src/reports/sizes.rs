@@ -29,6 +29,10 @@ pub struct ServiceUsage {
     pub processes: usize,
     /// CPU time of these, divided by all requests of the side.
     pub cpu_seconds_per_request: Option<f64>,
+    /// Ends of its 95 % confidence interval, from the rounds of the run.
+    pub cpu_seconds_interval: Option<(f64, f64)>,
+    /// Cores that they keep busy without requests. If this was measured, it is no part of the CPU time of a request.
+    pub idle_cores: Option<f64>,
     /// Memory of these together. A page that processes share is divided among them.
     pub memory_bytes: Option<u64>,
     /// Memory of the largest one with all its shared pages, as it would need on a machine of its own.
@@ -66,8 +70,10 @@ pub struct ServiceSize {
     pub measured: ServiceUsage,
     /// Calculated: cores that are busy at the named rate.
     pub busy_cores: Option<f64>,
-    /// Calculated: cores to provide, so that the busy ones are [`Sizes::utilization`] of them.
+    /// Calculated: cores to provide, so that the busy ones are at most [`Sizes::utilization`] of them.
     pub cores: Option<f64>,
+    /// Calculated: the cores for both ends of the interval of the CPU time. The upper one is `cores`.
+    pub cores_interval: Option<(f64, f64)>,
     /// Calculated: one for each core, as far as the service can have replicas.
     pub replicas: Option<u32>,
     pub obstacles: Vec<Obstacle>,
@@ -126,6 +132,14 @@ impl Obstacle {
     }
 }
 
+impl ServiceUsage {
+    /// Returns the CPU time of a request to plan with.
+    fn cpu_seconds_max(&self) -> Option<f64> {
+        let high = self.cpu_seconds_interval.map(|(_, high)| high);
+        high.or(self.cpu_seconds_per_request)
+    }
+}
+
 impl ServiceSize {
     /// Calculates the size for a rate. Of the `obstacles`, the service takes its own.
     pub fn new(measured: ServiceUsage, obstacles: &[Obstacle], rate_per_s: Option<f64>) -> Self {
@@ -136,13 +150,18 @@ impl ServiceSize {
         let obstacles: Vec<Obstacle> = obstacles.iter().filter(is_own).cloned().collect();
         let replicas_max = if obstacles.iter().any(Obstacle::excludes_replicas) { 1 } else { REPLICAS_MAX };
 
-        let load = measured.cpu_seconds_per_request.zip(rate_per_s);
-        let busy_cores = load.map(|(seconds, rate_per_s)| seconds * rate_per_s);
-        let cores = busy_cores.map(|busy| busy / UTILIZATION);
+        let busy = |seconds: f64| Some(measured.idle_cores.unwrap_or_default() + seconds * rate_per_s?);
+        let needed = |seconds: f64| Some(busy(seconds)? / UTILIZATION);
+        let busy_cores = measured.cpu_seconds_per_request.and_then(busy);
+        let cores = measured.cpu_seconds_max().and_then(needed);
+        let cores_interval = measured
+            .cpu_seconds_interval
+            .and_then(|(low, high)| needed(low).zip(needed(high)));
         Self {
             measured,
             busy_cores,
             cores,
+            cores_interval,
             replicas: cores.map(|cores| (cores.ceil() as u32).clamp(1, replicas_max)),
             obstacles,
         }
@@ -157,6 +176,14 @@ impl Sizes {
     /// Returns the cores of all services, if each is known.
     pub fn cores(&self) -> Option<f64> {
         self.services.iter().map(|service| service.cores).sum()
+    }
+
+    /// Returns the sums of the lower and of the upper ends, if each service has an interval.
+    fn cores_interval(&self) -> Option<(f64, f64)> {
+        let mut intervals = self.services.iter().map(|service| service.cores_interval);
+        intervals.try_fold((0.0, 0.0), |sum, own| {
+            own.map(|(low, high)| (sum.0 + low, sum.1 + high))
+        })
     }
 
     /// Returns the lowest cap that is known.
@@ -189,10 +216,11 @@ impl Sizes {
         let usages = services.iter().map(|service| &service.measured);
         let seconds: f64 = usages
             .clone()
-            .map(|usage| usage.cpu_seconds_per_request)
+            .map(ServiceUsage::cpu_seconds_max)
             .sum::<Option<f64>>()?;
+        let idle_cores: f64 = usages.clone().filter_map(|usage| usage.idle_cores).sum();
         (seconds > 0.0).then(|| Cap {
-            rate_per_s: cores as f64 * self.utilization / seconds,
+            rate_per_s: (cores as f64 * self.utilization - idle_cores).max(0.0) / seconds,
             services: usages.map(|usage| usage.name.as_str()).collect(),
             cores,
             is_of_instance,

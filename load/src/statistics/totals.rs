@@ -17,7 +17,7 @@ use crate::node::edges::TracedPeriod;
 use crate::node::query_counter::QueryCounts;
 use crate::node::server_stats::{ServerStats, Traffic};
 use crate::statistics::distribution::Distribution;
-use crate::statistics::services::ServiceTotals;
+use crate::statistics::services::{Period, ServiceTotals};
 use crate::statistics::timeline::BlockTimeline;
 
 /// Totals of one placement.
@@ -195,12 +195,13 @@ impl PlacementTotals {
         self.seconds += seconds;
         self.elapsed_seconds += seconds;
         self.due.requests += recorder.requests;
-        self.add_usage(&outcome.before, &outcome.after);
+        let served = recorder.served();
+        self.add_usage(&outcome.before, &outcome.after, Period { seconds, served });
         self.recorder.merge(recorder);
         self.recorder.window.answered += recorder.requests - recorder.errors;
     }
 
-    fn add_usage(&mut self, before: &ServerStats, after: &ServerStats) {
+    fn add_usage(&mut self, before: &ServerStats, after: &ServerStats, period: Period) {
         add(&mut self.cpu_seconds, after.cpu_seconds_since(before));
         add(&mut self.local_cpu_seconds, after.local_cpu_seconds_since(before));
         add(
@@ -212,7 +213,7 @@ impl PlacementTotals {
         self.other_machines = self.other_machines.max(after.other_machines());
         self.start_p50_us = self.start_p50_us.max(after.cold_starts.map(|(_, us)| us));
         self.other_processes.extend(after.other_processes_since(before));
-        self.services.add_cpu_time(before, after);
+        self.services.add_cpu_time(before, after, period);
         self.add_memory(after);
         if let Some(traffic) = after.traffic {
             self.traffic.own += traffic.own;
@@ -248,7 +249,11 @@ impl PlacementTotals {
             let in_flight = requests_per_s * recorder.service.mean() / 1e9;
             self.in_flight += in_flight.min(outcome.due.requests as f64);
         }
-        self.add_usage(before, after);
+        let period = Period {
+            seconds: outcome.elapsed_seconds,
+            served: recorder.served(),
+        };
+        self.add_usage(before, after, period);
         self.recorder.merge(recorder);
         self.recorder.busy = match (self.recorder.busy, recorder.busy) {
             // The mean over the recorded time. The busiest of many short blocks would say little about the others.

@@ -447,3 +447,15 @@ async fn renewed_token_reaches_the_next_block() {
     api.perform(0).await.unwrap();
     assert_eq!(body(&api.take()[2])["user"], "token-of-token-of-a");
 }
+
+#[test]
+fn only_the_traced_share_of_the_requests_leaves_the_sampling_to_the_target() {
+    let untraced =
+        |share| Vec::from_iter((0..10_000).filter_map(|number| super::untraced_parent(number, share)));
+    assert!(untraced(1.0).is_empty());
+
+    // The standard deviation is 30.
+    let parents = untraced(0.1);
+    assert!((8_850..9_150).contains(&parents.len()), "{}", parents.len());
+    assert!(parents[0] != parents[1] && parents[0].as_bytes().ends_with(b"-00"));
+}

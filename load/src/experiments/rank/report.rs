@@ -10,6 +10,7 @@ use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::{Cut, HandlerName};
 use cleave_report::format::{list, plural};
 
+use super::cpu_time::CpuTime;
 use super::samples::Samples;
 use super::{Run, stopping};
 use crate::experiments::verify::contracts::calls_without_error_type;
@@ -238,13 +239,20 @@ impl Run<'_> {
         // The sides take turns, so each has only the cores of its own processes.
         result.cores.server = totals.cores(totals.cpu_seconds);
 
-        let cpu_time = self.cpu_samples(side).cpu_time(&self.mix);
+        let samples = self.cpu_samples(side);
+        let cpu_time = samples.cpu_time(&self.mix);
         result.cpu_seconds_per_request = cpu_time.map(|time| time.all_ns / 1e9);
         for service in &mut result.services {
             let is_moved = |handler: &HandlerName| !self.sides[side].process_of(handler).is_empty();
             let is_cut = service.handlers.iter().any(is_moved);
-            let own_ns = cpu_time.map(|time| if is_cut { time.cut_ns } else { time.all_ns - time.cut_ns });
-            service.cpu_seconds_per_request = own_ns.map(|ns| ns / 1e9);
+            let own = |time: CpuTime| (if is_cut { time.cut_ns } else { time.all_ns - time.cut_ns }) / 1e9;
+            let estimate = samples.estimate_cpu_time(&self.mix, own);
+            let error = estimate.map(|estimate| estimate.half_width(self.test().risk()));
+
+            service.cpu_seconds_per_request = cpu_time.map(own);
+            let measured = service.cpu_seconds_per_request.zip(error);
+            service.cpu_seconds_interval =
+                measured.map(|(seconds, error)| ((seconds - error).max(0.0), seconds + error));
         }
         result
     }

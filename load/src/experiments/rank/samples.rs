@@ -120,11 +120,16 @@ impl Samples {
 
     /// Returns the lower end of the CPU time of a request, if that is above 0.
     pub(super) fn least_cpu_time_ns(&self, mix: &[f64], risk: f64) -> Option<f64> {
-        let all = self.cpu_time_without(mix, None)?;
-        let estimate = Estimate::jackknife(self.0.len(), |omitted| {
-            self.cpu_time_without(mix, omitted).unwrap_or(all).all_ns
-        })?;
+        let estimate = self.estimate_cpu_time(mix, |time| time.all_ns)?;
         Some(estimate.interval(risk).0).filter(|least_ns| *least_ns > 0.0)
+    }
+
+    /// Estimates a part of the CPU time of a request.
+    pub(super) fn estimate_cpu_time(&self, mix: &[f64], part: impl Fn(CpuTime) -> f64) -> Option<Estimate> {
+        let all = self.cpu_time_without(mix, None)?;
+        Estimate::jackknife(self.0.len(), |omitted| {
+            part(self.cpu_time_without(mix, omitted).unwrap_or(all))
+        })
     }
 
     fn cpu_time_without(&self, mix: &[f64], omitted: Option<usize>) -> Option<CpuTime> {

@@ -133,7 +133,7 @@ fn services_sentence(sizes: &Sizes) -> Option<String> {
                 )
             }
             None => {
-                let cpu_time = format::duration_f64(usage.cpu_seconds_per_request? * 1e9);
+                let cpu_time = usage.cpu_time_text()?;
                 format!("{} {cpu_time}, {memory}", usage.name)
             }
         })

@@ -3,7 +3,7 @@
 use cleave_report::document::{Section, Table};
 use cleave_report::format::{self, list, plural, whole_percent};
 
-use super::{Cap, Obstacle, ServiceSize, Sizes};
+use super::{Cap, Obstacle, ServiceSize, ServiceUsage, Sizes};
 use crate::reports::report::Report;
 
 const UNKNOWN: &str = "not known";
@@ -14,7 +14,7 @@ const SERVICE: (&str, &str) = (
 );
 const CPU_TIME: (&str, &str) = (
     "#CPU",
-    "Its measured CPU time, divided by all requests, also those that do not use it.",
+    "Its measured CPU time, divided by all requests, also those that do not use it, with its 95 % confidence interval.",
 );
 
 impl Sizes {
@@ -38,7 +38,15 @@ impl Sizes {
     pub(crate) fn caveat(&self) -> Option<String> {
         self.rate_per_s.map(|_| {
             let seconds = self.requests as f64 / self.measured_per_s;
-            format!("The size holds for this machine's speed during a measurement of {seconds:.0} s.")
+            match self.cores_interval() {
+                Some(ends) => format!(
+                    "Sizes are upper ends: {} cores in all, at this machine's speed in {seconds:.0} s.",
+                    cores_range(ends)
+                ),
+                None => {
+                    format!("The size holds for this machine's speed during a measurement of {seconds:.0} s.")
+                }
+            }
         })
     }
 
@@ -56,7 +64,8 @@ impl Sizes {
             columns.extend([
                 (
                     "#cores",
-                    "Calculated: the CPU time per request, times the rate, divided by the utilization.",
+                    "Calculated: the CPU time per request times the rate, with the idle work, divided by the utilization. Provide \
+                     the upper end.",
                 ),
                 (
                     "#replicas",
@@ -86,11 +95,16 @@ impl Sizes {
         let measured = &service.measured;
         let mut cells = vec![
             Some(measured.name.clone()),
-            measured.cpu_seconds_per_request.map(cpu_time),
+            measured.cpu_time_text(),
             measured.resident_bytes.map(format::size),
         ];
         if self.rate_per_s.is_some() {
-            cells.push(service.cores.map(cores_text));
+            cells.push(
+                service
+                    .cores_interval
+                    .map(cores_range)
+                    .or(service.cores.map(cores_text)),
+            );
             cells.push(service.replicas_text());
         }
 
@@ -155,8 +169,7 @@ impl Sizes {
             )],
         };
 
-        let remedy =
-            "That speed can vary by a factor of two on a virtual machine, so measure more than once.";
+        let remedy = "On a virtual machine, that speed can change by a factor of two between runs, which no single run shows.";
         sentences.extend(self.caveat().map(|caveat| format!("{caveat} {remedy}")));
         sentences.push(
             "All handlers ran outside of the home node, as replicas must. Those that you leave on it need less CPU \
@@ -176,6 +189,18 @@ impl Sizes {
             Section::with_paragraphs("What cannot be replicated", self.obstacles()),
             Section::with_paragraphs("How the size was found", self.method()),
         ]
+    }
+}
+
+impl ServiceUsage {
+    /// Returns its CPU time per request: `1.68 ± 0.15 ms`.
+    pub(crate) fn cpu_time_text(&self) -> Option<String> {
+        let seconds = self.cpu_seconds_per_request?;
+        Some(match self.cpu_seconds_interval {
+            Some((_, high)) if high - seconds >= seconds => format!("<{}", cpu_time(high)),
+            Some((_, high)) => format::pair(&cpu_time(seconds), "±", &cpu_time(high - seconds)),
+            None => cpu_time(seconds),
+        })
     }
 }
 
@@ -258,7 +283,7 @@ pub(crate) fn usage_section(report: &Report) -> Option<Section> {
             let cells = [
                 Some(side.name.clone()),
                 Some(service.name.clone()),
-                service.cpu_seconds_per_request.map(cpu_time),
+                service.cpu_time_text(),
                 side.cpu_share_of(&service.handlers).map(whole_percent),
                 service.memory_bytes.map(format::size),
             ];
@@ -291,6 +316,15 @@ pub(crate) fn cores_text(cores: f64) -> String {
         format!("≈{rounded:.1}")
     } else {
         calculated(rounded)
+    }
+}
+
+fn cores_range((low, high): (f64, f64)) -> String {
+    let [low, high] = [low, high].map(cores_text);
+    if low == high {
+        low
+    } else {
+        format!("{low} to {}", high.trim_start_matches('≈'))
     }
 }
 

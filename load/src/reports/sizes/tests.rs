@@ -15,6 +15,7 @@ fn usage(service: &str, handlers: &[&str], cpu_ms: f64) -> ServiceUsage {
         cpu_seconds_per_request: Some(cpu_ms / 1e3),
         memory_bytes: Some(10_000_000),
         resident_bytes: Some(30_000_000),
+        ..ServiceUsage::default()
     }
 }
 
@@ -74,6 +75,33 @@ fn screen_marks_what_is_calculated() {
 
     let read = Report::from_json(report.to_json().as_bytes()).unwrap();
     assert_eq!(read.to_document(), report.to_document());
+}
+
+#[test]
+fn size_follows_from_the_upper_end_and_counts_idle_work_once() {
+    let measured = ServiceUsage {
+        cpu_seconds_interval: Some((0.003, 0.005)),
+        idle_cores: Some(0.3),
+        ..usage("reports", &["reports"], 4.0)
+    };
+    let report = Report {
+        schema: SCHEMA,
+        placements: vec![PlacementResult::default()],
+        sizes: Some(Box::new(Sizes {
+            services: vec![ServiceSize::new(measured, &[], Some(1_000.0))],
+            ..sizes(Some(1_000.0), None)
+        })),
+        ..Report::default()
+    };
+
+    let document = Report::from_json(report.to_json().as_bytes())
+        .unwrap()
+        .to_document();
+    for text in [document.to_screen(), document.to_markdown(), document.to_html()] {
+        for expected in ["needs ≈8.8 cores", "4.00 ± 1.00 ms", "≈5.5 to 8.8", "≈9"] {
+            assert!(words(&text).contains(expected), "{expected}\n{text}");
+        }
+    }
 }
 
 #[test]

@@ -64,9 +64,19 @@ fn comparison_sizes_its_split_side_and_names_what_cannot_be_replicated() {
     let services = &report["sizes"]["services"];
     assert!(screen.contains("Size for 20 requests/s"), "{screen}");
     assert_eq!(column(services, "name"), ["home", "rest", "cart"]);
-    for field in ["cpu_seconds_per_request", "resident_bytes", "cores", "replicas"] {
+    for field in ["idle_cores", "resident_bytes", "cores", "replicas"] {
         let is_positive = |value: &Value| value.as_f64() > Some(0.0);
         assert!(column(services, field).iter().all(is_positive), "{services:#}");
+    }
+
+    for service in services.as_array().unwrap() {
+        let (low, high): (f64, f64) =
+            serde_json::from_value(service["cpu_seconds_interval"].clone()).unwrap();
+        assert!(
+            (low..=high).contains(&service["cpu_seconds_per_request"].as_f64().unwrap()),
+            "{service:#}"
+        );
+        assert_eq!(service["cores"], service["cores_interval"][1]);
     }
 
     let of_rest = json!([

@@ -6,7 +6,7 @@ use cleave_os::process_cpu_seconds;
 use cleave_protocol::api::endpoints;
 use serde_json::{Value, json};
 
-use super::application::{Application, SCENARIO_FILE};
+use super::application::{Application, Effort, SCENARIO_FILE};
 use super::known_cuts::{COHESIVE, DECOY, KnownCut, PAIR, RARE_AND_HEAVY, SHARED_TABLE};
 use super::{cut, items, number, run};
 use crate::support::Home;
@@ -34,11 +34,12 @@ fn rank(home: &Home, folder: &Path) -> Value {
 /// Ranks the cuts of an application several times.
 fn check_rankings(known: &KnownCut) {
     let rankings = std::env::var("CLEAVE_RANKINGS").map_or(1, |count| count.parse().expect("a number"));
+    let without_work = sizes_without_work(known);
     let (home, folder) = known.application.start();
     for _ in 0..rankings {
         let report = rank(&home, folder.path());
         check_verdict(known, &report);
-        check_cpu_times(&known.application, &report);
+        check_cpu_times(&known.application, &report, &without_work);
     }
 }
 
@@ -56,17 +57,52 @@ fn check_verdict(known: &KnownCut, report: &Value) {
     assert_within("surviving", surviving, best.surviving_share, SHARE_ERROR_MAX);
 }
 
-/// The CPU time of a service also has Cleave's work for its calls, which must fit into the error.
-fn check_cpu_times(application: &Application, report: &Value) {
+/// Sizes the best placement of the same application without its work. What remains is the work of Cleave.
+fn sizes_without_work(known: &KnownCut) -> Value {
+    let (home, folder) = known.application.start_with(Effort::None);
+    let sides = match &known.best {
+        Some(best) => format!("--split {}", best.cut),
+        None => "--compare apart,together".to_owned(),
+    };
+    let options = format!("--rate 20 --duration 1s --size-for {RATE_PER_S} --no-save --json -");
+    let line = format!("load --scenario {SCENARIO_FILE} {sides} {options}");
+    run(&home, folder.path(), &line).json()["sizes"].take()
+}
+
+/// A service needs a core for its handlers, and for Cleave's work on their calls. Only the former is planted.
+fn check_cpu_times(application: &Application, report: &Value, without_work: &Value) {
+    let [services, empty] = [&report["sizes"], without_work].map(|sizes| items(&sizes["services"]));
+    assert_eq!(services.len(), empty.len(), "{without_work:#}");
+
     // The first one is the home node, which has no handlers.
-    for service in &items(&report["sizes"]["services"])[1..] {
+    for (service, empty) in services.iter().zip(empty).skip(1) {
+        assert_eq!(service["handlers"], empty["handlers"]);
         let handlers = items(&service["handlers"]).iter().filter_map(Value::as_str);
         let planted_ms = handlers.map(|handler| application.work_ns(handler)).sum::<f64>() / 1e6;
-        let measured_ms = number(&service["cpu_seconds_per_request"]) * 1e3;
+        let [all_ms, of_cleave_ms] = [service, empty].map(|of| number(&of["cpu_seconds_per_request"]) * 1e3);
 
-        let what = format!("ms of {}", service["name"]);
-        assert_within(&what, measured_ms, planted_ms, CPU_TIME_ERROR_MAX * planted_ms);
+        let what = format!("ms of {}, without {of_cleave_ms:.4} of Cleave", service["name"]);
+        assert_within(
+            &what,
+            all_ms - of_cleave_ms,
+            planted_ms,
+            CPU_TIME_ERROR_MAX * planted_ms,
+        );
     }
+}
+
+/// The monolith keeps a thread free of long calls, so a split need not help. But it must not harm, and the answer must not
+/// stay open. Only a machine that has no cores for the load generator and the home node may be unable to tell.
+fn check_busy(busy: &Value) {
+    assert_eq!(busy["handlers"], json!(["reports"]), "{busy:#}");
+    let has_spare_cores = number(&busy["cores"]) - number(&busy["own_cores"]) > 1.0;
+    let is_right = match busy["outcome"].as_str() {
+        Some("protected" | "same") => true,
+        Some("too-few-cores") => !has_spare_cores,
+        _ => false,
+    };
+    eprintln!("busy: {busy}");
+    assert!(is_right, "{busy:#}");
 }
 
 #[test]
@@ -101,14 +137,12 @@ fn heavy_handler_with_its_own_table_beats_one_that_shares() {
 
 #[test]
 #[ignore = "soak: each ranking needs the machine for up to a minute"]
-fn heavy_handler_is_isolated_and_needs_its_calculated_cores_in_a_real_run() {
+fn busy_handler_has_an_answer_and_needs_its_calculated_cores_in_a_real_run() {
     let application = &RARE_AND_HEAVY.application;
     let (home, folder) = application.start();
     let report = rank(&home, folder.path());
 
-    let busy = &report["resilience"]["busy"][0];
-    assert_eq!(busy["handlers"], json!(["reports"]), "{busy:#}");
-    assert_eq!(busy["outcome"], "protected", "{busy:#}");
+    check_busy(&report["resilience"]["busy"][0]);
 
     let calculated = |names: &[&str]| -> f64 {
         let services = items(&report["sizes"]["services"]).iter();

@@ -25,6 +25,7 @@ const COMMON: &str = r#"
     ;; A guest has no clock for CPU time. So it adds up the steps of the monotonic clock, and cuts each at 20 µs: during a
     ;; longer one, the thread had no core. The work is then the same on a slow, a fast and a busy machine.
     (func $work (param $left_ns i64) (local $before i64) (local $step i64)
+        (if (i32.eqz (global.get $works)) (then return))
         (local.set $before (call $now))
         (loop $next
             (local.set $step (i64.sub (call $now) (local.get $before)))
@@ -67,6 +68,14 @@ const HTTP_EXPORT: &str = r#"
         (call $drop (local.get $request))
         (call $respond (local.get $out) (i32.const 0) (call $response (call $headers))
             (i32.const 0) (i64.const 0) (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 0)))"#;
+
+/// Whether the handlers take their steps [`Step::Work`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Effort {
+    AsDescribed,
+    /// Only their calls and statements remain, which are the work of Cleave.
+    None,
+}
 
 /// One thing that a handler does.
 #[derive(Debug, Clone, Copy)]
@@ -140,8 +149,12 @@ impl Application {
 
     /// Starts a node with the application. The folder has its files.
     pub(super) fn start(&self) -> (Home, TempDir) {
+        self.start_with(Effort::AsDescribed)
+    }
+
+    pub(super) fn start_with(&self, effort: Effort) -> (Home, TempDir) {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let rules = self.write(folder.path());
+        let rules = self.write(folder.path(), effort);
         let home = Home::with(&[])
             .components_in(&folder.path().join("handlers"))
             .rules(&rules)
@@ -150,7 +163,7 @@ impl Application {
     }
 
     /// Writes the handlers, the migration and the scenario. Returns the configuration of a node for them.
-    pub(super) fn write(&self, folder: &Path) -> String {
+    pub(super) fn write(&self, folder: &Path, effort: Effort) -> String {
         let write = |name: &str, content: &[u8]| {
             let file = folder.join(name);
             std::fs::create_dir_all(file.parent().expect("it is in the folder")).expect("a new folder");
@@ -160,7 +173,10 @@ impl Application {
         let mut rules = vec![format!("[ingress]\nroot = '{ENTRY}'")];
         let mut tables = BTreeSet::new();
         for handler in self.handlers() {
-            write(&format!("handlers/{handler}.wasm"), &self.component(handler));
+            write(
+                &format!("handlers/{handler}.wasm"),
+                &self.component(handler, effort),
+            );
 
             let written = tables_in(&self.steps_of(handler));
             if !written.is_empty() {
@@ -183,7 +199,7 @@ impl Application {
         rules.join("\n")
     }
 
-    fn component(&self, handler: &str) -> Vec<u8> {
+    fn component(&self, handler: &str, effort: Effort) -> Vec<u8> {
         let steps = self.steps_of(handler);
         let callees = callees_in(&steps);
         let tables = tables_in(&steps);
@@ -194,6 +210,9 @@ impl Application {
             format!(r#"(import "planted:app/{callee}" "run" (func $call-{callee} (result i32)))"#)
         });
         let mut functions = lines(tables.iter().copied().enumerate(), write_function);
+
+        let works = i32::from(effort == Effort::AsDescribed);
+        functions.push_str(&format!("(global $works i32 (i32.const {works}))"));
 
         if !tables.is_empty() {
             items.push("import spin:sqlite/sqlite@3.0.0;".to_owned());

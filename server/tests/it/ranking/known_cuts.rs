@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use super::application::Step::{Call, Work, Write};
-use super::application::{Application, ENTRY, Operation};
+use super::application::{Application, ENTRY, Effort, Operation};
 
 #[derive(Debug)]
 pub(super) struct KnownCut {
@@ -190,7 +190,7 @@ fn applications_can_be_built_and_have_the_work_of_their_description() {
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR"))
             .join("known-cuts")
             .join(name);
-        let rules = application.write(&folder);
+        let rules = application.write(&folder, Effort::AsDescribed);
         std::fs::write(folder.join("cleave.toml"), rules).unwrap();
 
         assert!(
