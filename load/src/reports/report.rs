@@ -27,6 +27,7 @@ mod queries;
 mod ranking;
 mod shed;
 mod summary;
+mod variation;
 pub mod warnings;
 
 use std::collections::BTreeMap;

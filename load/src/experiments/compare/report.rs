@@ -174,6 +174,7 @@ impl<B: Blocks> Run<'_, B> {
             ..self.driver.report(plan, totals)
         };
         report.use_medians_of_rounds();
+        report.withdraw_process_variation();
 
         let limits = self.generator_limits.iter().flatten();
         report.notes.extend(

@@ -4,7 +4,9 @@
 
 use std::time::Duration;
 
-use cleave_common::statistics::{Difference, Estimate, OBSERVATIONS_MIN, Test, median};
+use cleave_common::statistics::{
+    Difference, Estimate, OBSERVATIONS_MIN, Test, Verdict, may_be_process_variation, median,
+};
 use cleave_load_generator::journal::Attempt;
 use cleave_load_generator::recorder::nanos;
 use cleave_load_model::scenario::Scenario;
@@ -48,6 +50,25 @@ pub(super) fn times(attempts: &[Attempt]) -> Vec<Duration> {
         .collect()
 }
 
+/// A cut saves no work. If it seems to save a little, its processes are faster by chance, and could be slower by as much.
+fn without_lucky_gain(difference: Difference) -> Difference {
+    match difference.interval {
+        Some((low, high)) if high < 0.0 && may_be_process_variation(difference.base, (low, high)) => {
+            Difference {
+                interval: Some((low, -low)),
+                ratio_interval: None,
+                verdict: if difference.verdict == Verdict::Same {
+                    Verdict::Same
+                } else {
+                    Verdict::Undecided
+                },
+                ..difference
+            }
+        }
+        _ => difference,
+    }
+}
+
 impl Part {
     pub(super) fn new(attempts: &[Attempt], cpu_time: Option<CpuTime>) -> Self {
         let mut times_ns: Vec<u64> = times(attempts).into_iter().map(nanos).collect();
@@ -88,7 +109,7 @@ impl Samples {
         let pairs: Vec<(f64, f64)> = rounds
             .filter_map(|(base, own)| time(base).zip(time(own)))
             .collect();
-        (!pairs.is_empty()).then(|| Difference::of_rounds(&pairs, test))
+        (!pairs.is_empty()).then(|| without_lucky_gain(Difference::of_rounds(&pairs, test)))
     }
 
     /// Returns these samples with the parts of the base for each operation that has never called the cut.
@@ -154,10 +175,11 @@ impl Samples {
     /// Compares the CPU time of a request with that of the base.
     pub(super) fn added_cpu_time(&self, base: &Self, mix: &[f64], test: Test) -> Option<Difference> {
         let all = self.cpu_times(base, mix, None)?;
-        Some(Difference::of_sums(self.0.len(), test, |omitted| {
+        let added = Difference::of_sums(self.0.len(), test, |omitted| {
             let (base_ns, own) = self.cpu_times(base, mix, omitted).unwrap_or(all);
             (base_ns, own.all_ns)
-        }))
+        });
+        Some(without_lucky_gain(added))
     }
 
     /// Estimates the share of the cut's handlers in the CPU time of the base.
@@ -267,6 +289,20 @@ mod tests {
         assert_eq!(values(split.operation_time(&base, 1, test)), (400.0, 480.0));
         assert_eq!(values(split.added_cpu_time(&base, &MIX, test)), (40.0, 44.0));
         assert_eq!(split.cpu_share(&base, &MIX).unwrap().value, 0.5);
+    }
+
+    #[test]
+    fn cut_in_a_faster_process_saves_nothing() {
+        let faster = Samples(vec![
+            vec![part(4, 16.0, 16.0, 0.0), part(1, 372.0, 372.0, 300.0)];
+            6
+        ]);
+        let time = faster.operation_time(&monolith(), 1, Test::new(1)).unwrap();
+        let (low, high) = time.interval.unwrap();
+        assert_eq!(
+            (time.verdict, low.round(), high.round()),
+            (Verdict::Undecided, -28.0, 28.0)
+        );
     }
 
     /// Returns the split with noise in the frequent operation, which never calls the cut.

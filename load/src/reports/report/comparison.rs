@@ -13,7 +13,7 @@ const ROUNDS_ADVISED_MAX: f64 = 1000.0;
 pub(super) const CPU: &str = "cpu_per_request";
 /// Values of [`ComparedMetric::answer`] without a winner.
 const SAME: &str = "equivalent";
-const UNDECIDED: &str = "inconclusive";
+pub(super) const UNDECIDED: &str = "inconclusive";
 
 /// Comparison of one placement with the base.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -68,6 +68,9 @@ pub struct ComparedMetric {
     pub resolution: Option<f64>,
     /// If the verdict is `inconclusive`, the number of rounds that would probably be enough.
     pub rounds_needed: Option<usize>,
+    /// True if it is `inconclusive` because two processes with the same code could differ as much.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_process_variation: bool,
 }
 
 impl Comparison {
@@ -259,6 +262,7 @@ impl Comparison {
             verdict,
             resolution,
             rounds_needed: needed.map(|needed| (needed.ceil() as usize).max(rounds + 1)),
+            may_be_process_variation: false,
         }
     }
 }

@@ -251,10 +251,10 @@ impl Report {
     /// Returns the options of the command that could remove a warning, or decide an open answer.
     fn helpful_options(&self) -> Vec<&'static str> {
         let is_open = |comparison: &Comparison| {
-            let first = answers::ranked(self, comparison)
-                .first()
-                .map(|operation| operation.metric.verdict);
-            first.unwrap_or_default() == Verdict::Undecided
+            let ranked = answers::ranked(self, comparison);
+            ranked.first().is_none_or(|operation| {
+                operation.metric.verdict == Verdict::Undecided && !operation.metric.may_be_process_variation
+            })
         };
         let is_too_fast = self.warnings().iter().any(|warning| {
             matches!(

@@ -9,7 +9,9 @@ use cleave_protocol::api::placement::Mode;
 use cleave_report::format;
 
 use super::comparison::CPU;
-use super::{ComparedOperation, Comparison, PlacementResult, Report, answers, edges, peak, ranking};
+use super::{
+    ComparedOperation, Comparison, PlacementResult, Report, answers, edges, peak, ranking, variation,
+};
 use crate::reports::scale;
 
 const CPU_UNKNOWN: &str = "not known, because of other traffic";
@@ -65,6 +67,7 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
         let calls = operation.and_then(|operation| sequence(report, comparison, &operation.name));
         let at = if network(report, &other.name).is_some() { 0 } else { costs.len() };
         costs.splice(at..at, calls);
+        sentences.extend(variation::sentence(report, comparison));
         sentences.extend(costs);
 
         // What only an undecided run has comes later, so that it displaces none of these from one screen.

@@ -174,6 +174,7 @@ pub(super) fn compared_metric(quantity: &str, base: f64, ratio: f64, answer: &st
         },
         resolution: (!answer.ends_with("better")).then_some(if ratio == 1.0 { 0.032 } else { 0.4 }),
         rounds_needed: (answer == "inconclusive").then_some(21),
+        may_be_process_variation: false,
     }
 }
 

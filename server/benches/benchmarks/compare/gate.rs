@@ -1,8 +1,10 @@
 //! `Gate`: a proxy before the ingress that holds the responses of a side for the number of µs in its name.
 //!
 //! It reads the clock in a loop, because a sleep takes longer than requested. So the cost is exact, and no part of Cleave
-//! takes part in it. All sides pay for the way through the proxy alike. Holding a request would cost more than its
-//! time, because the ingress would fall asleep between the connection and the request.
+//! takes part in it. All sides pay for the way through the proxy alike.
+//!
+//! A client that has waited longer also needs longer to wake up, which would add to the cost. So the gate wakes it with the
+//! start of the response, and sends the last byte a fixed time later. That last wait is the same on all sides.
 
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
@@ -21,6 +23,9 @@ use crate::process::Process;
 
 /// Start of the name of a side with a cost.
 pub const PLUS: &str = "plus-";
+
+/// Time between the start of a response and its last byte. A client wakes up well within it.
+const WAKE_TIME: Duration = Duration::from_micros(500);
 
 pub struct Gate {
     ingress: String,
@@ -57,13 +62,19 @@ impl Gate {
         client.set_nodelay(true)?;
         server.set_nodelay(true)?;
 
-        let owed = Mutex::new(Duration::ZERO);
+        let owed = Mutex::new(None);
         thread::scope(|scope| {
             scope.spawn(|| {
-                let _ = forward(&server, client, |_| hold(std::mem::take(&mut *owed.lock())));
+                let _ = forward(&server, |response| {
+                    let cost = owed.lock().take();
+                    write_late(client, response, cost)
+                });
                 client.shutdown(Shutdown::Both)
             });
-            let _ = forward(client, &server, |request| *owed.lock() = self.cost_of(request));
+            let _ = forward(client, |request| {
+                *owed.lock() = Some(self.cost_of(request));
+                (&server).write_all(request)
+            });
             server.shutdown(Shutdown::Both)
         })
     }
@@ -83,8 +94,25 @@ impl Gate {
     }
 }
 
-/// Copies a stream, and calls `before_write` with each part. Without a body, a request is one read.
-fn forward(mut from: &TcpStream, mut to: &TcpStream, before_write: impl Fn(&[u8])) -> io::Result<()> {
+/// Writes a part of a response. The first one has a `cost`, and ends exactly that and [`WAKE_TIME`] later.
+fn write_late(mut client: &TcpStream, part: &[u8], cost: Option<Duration>) -> io::Result<()> {
+    let Some(cost) = cost else {
+        return client.write_all(part);
+    };
+
+    let began = Instant::now();
+    let (start, last) = part.split_at(part.len() - 1);
+    hold(cost);
+    client.write_all(start)?;
+    // The client may wake up on this core.
+    while began.elapsed() < cost + WAKE_TIME {
+        thread::yield_now();
+    }
+    client.write_all(last)
+}
+
+/// Calls `write` with each part of a stream. Without a body, a request is one read.
+fn forward(mut from: &TcpStream, write: impl Fn(&[u8]) -> io::Result<()>) -> io::Result<()> {
     let mut buffer = vec![0; 64 << 10];
     loop {
         let count = from.read(&mut buffer)?;
@@ -92,8 +120,7 @@ fn forward(mut from: &TcpStream, mut to: &TcpStream, before_write: impl Fn(&[u8]
             return Ok(());
         }
 
-        before_write(&buffer[..count]);
-        to.write_all(&buffer[..count])?;
+        write(&buffer[..count])?;
     }
 }
 

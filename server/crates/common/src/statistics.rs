@@ -21,6 +21,9 @@ use evidence::{Evidence, Scale};
 
 /// Largest change that counts as none, as a share of the base's value.
 pub const MARGIN: f64 = 0.05;
+/// Share by which the same code may be faster in one process than in another, for as long as both run. No interval of one
+/// run shows that. It is an allowance, and the same as the usual one between two runs.
+pub const PROCESS_VARIATION: f64 = 0.1;
 /// Probability of a wrong interval at each look, if a run may end at one of one, two or three evenly spaced looks. These
 /// are Pocock's levels: the intervals of all looks together are wrong in 5 % of the runs, wherever a run ends.
 const RISKS: [f64; 3] = [0.05, 0.0294, 0.0221];
@@ -249,6 +252,11 @@ impl Series {
         let parts = Vec::from_iter(self.parts.iter().copied().map(&function));
         Estimate::of_parts(function(self.value), &parts)
     }
+}
+
+/// Returns true if the interval of a difference to `base` reaches into the [`PROCESS_VARIATION`].
+pub fn may_be_process_variation(base: f64, (low, high): (f64, f64)) -> bool {
+    low.max(-high) <= PROCESS_VARIATION * base
 }
 
 /// Returns the smallest change, as a share, that a run with this noise usually finds.
