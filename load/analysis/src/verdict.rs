@@ -215,7 +215,7 @@ impl Change {
     }
 
     fn time_limit_ns(self) -> f64 {
-        (ADDED_TIME_MAX * self.base_ns).max(ADDED_TIME_UNNOTICED_NS)
+        unnoticed_ns(self.base_ns)
     }
 }
 
@@ -369,6 +369,11 @@ impl Evidence {
             }
         })
     }
+}
+
+/// Returns the largest change of an operation's time that users do not notice.
+pub fn unnoticed_ns(time_ns: f64) -> f64 {
+    (ADDED_TIME_MAX * time_ns).max(ADDED_TIME_UNNOTICED_NS)
 }
 
 /// Formats an upper bound of a share. Rounded down, it would be none.

@@ -173,20 +173,28 @@ impl Run<'_> {
         // The base starts its instances too.
         self.busy_block(base, loads, "trial", 0, TRIAL).await?;
 
+        let names = split.sides.map(|side| self.plan.sides[side].name.as_str());
         let mut blocks: [Vec<Block>; 2] = Default::default();
-        for round in 0..OBSERVATIONS_MIN {
-            let label = format!("round {} of {OBSERVATIONS_MIN}", round + 1);
-            // Each side is the first in every other round, so a drift favours neither.
-            for index in [round % 2, 1 - round % 2] {
-                let block = self.busy_block(split.sides[index], loads, &label, TRIALS + round, length);
-                blocks[index].push(block.await?);
+        let mut outcome = BusyOutcome::Undecided;
+        for rounds in (1..=judgement::LOOKS).map(|look| look * OBSERVATIONS_MIN) {
+            for round in blocks[0].len()..rounds {
+                let label = format!("round {} of {rounds}", round + 1);
+                // Each side is the first in every other round, so a drift favours neither.
+                for index in [round % 2, 1 - round % 2] {
+                    let block = self.busy_block(split.sides[index], loads, &label, TRIALS + round, length);
+                    blocks[index].push(block.await?);
+                }
+            }
+
+            if let Some(obstacle) = judgement::check_saturation(busy, &blocks[1]) {
+                busy.sides.clear();
+                return Ok(obstacle);
+            }
+            outcome = judgement::judge(busy, names, &blocks);
+            if !matches!(outcome, BusyOutcome::Undecided | BusyOutcome::TooFewCores) {
+                break;
             }
         }
-
-        if let Some(obstacle) = judgement::check_saturation(busy, &blocks[1]) {
-            return Ok(obstacle);
-        }
-        let names = split.sides.map(|side| self.plan.sides[side].name.as_str());
-        Ok(judgement::judge(busy, names, &blocks))
+        Ok(outcome)
     }
 }

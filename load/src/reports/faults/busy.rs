@@ -25,6 +25,9 @@ pub struct Busy {
     pub other_operations: Vec<String>,
     /// Requests per second of the other operations.
     pub other_rate_per_s: f64,
+    /// Number of rounds, and the ends of the 95 % confidence interval of what the split adds to the p95 of a round.
+    pub rounds: usize,
+    pub difference_ns: Option<(f64, f64)>,
     /// The base and the split. Empty if they were not measured.
     pub sides: Vec<BusySide>,
 }
@@ -37,6 +40,7 @@ pub enum BusyOutcome {
     Protected,
     /// It is higher there.
     Harmed,
+    /// It differs by less than users notice.
     Same,
     /// The rounds vary too much.
     #[default]
@@ -97,6 +101,14 @@ impl Busy {
             BusyOutcome::NoOtherOperations => {
                 return format!(
                     "Every operation needs {subject}, so none is left to protect while it is busy."
+                );
+            }
+            BusyOutcome::TooFewCores if !self.sides.is_empty() => {
+                return format!(
+                    "This machine cannot tell what a busy {subject} does to the others: of {} cores, it leaves {} \
+                     for them, the home node and the load generator.",
+                    self.cores,
+                    self.cores.saturating_sub(self.own_cores)
                 );
             }
             BusyOutcome::TooFewCores => "the machine has too few free cores",
@@ -181,8 +193,8 @@ impl Busy {
         let figures = match self.outcome {
             BusyOutcome::Protected => format!("falls from {before} to {after} in {}", split.name),
             BusyOutcome::Harmed => format!("rises from {before} to {after} in {}", split.name),
-            BusyOutcome::Same => format!("is the same on both sides: {both}"),
-            _ => format!("shows no clear difference: {both}"),
+            BusyOutcome::Same => format!("differs by less than users notice: {both}"),
+            _ => format!("varies too much between the rounds for an answer: {both}"),
         };
         format!("{start}, the others' p95 {figures}.")
     }

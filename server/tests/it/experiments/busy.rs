@@ -92,7 +92,8 @@ fn busy_handler_fills_its_cores_while_the_other_operations_keep_their_rate() {
         "{busy:#}"
     );
     for side in sides {
-        assert!((114.0..=126.0).contains(&number(&side["operations"])), "{busy:#}");
+        let of_round = number(&side["operations"]) / number(&busy["rounds"]);
+        assert!((19.0..=21.0).contains(&of_round), "{busy:#}");
     }
     let used_cores = number(&busy["cpu_use"]) * number(&busy["own_cores"]);
     let calls_per_core = number(&sides[1]["busy_per_s"]) / used_cores;

@@ -1,10 +1,13 @@
 //! Decides from the blocks whether handlers were busy, and what a split does for the other operations then. Pure.
 
-use cleave_common::statistics::{Difference, Test, Verdict, percentile};
+use cleave_common::statistics::{Difference, Test, Verdict, may_be_process_variation, percentile};
+use cleave_load_analysis::verdict::unnoticed_ns;
 use cleave_os::MachineTime;
 
 use crate::reports::faults::{Busy, BusyOutcome, BusySide};
 
+/// Number of times that the rounds are judged. An open answer gets as many rounds again.
+pub(super) const LOOKS: usize = 2;
 /// Share of their cores from which handlers count as busy, and a machine as full.
 const BUSY_SHARE: f64 = 0.75;
 /// A request to a side passes the home node twice, and one that the ingress answers passes it once.
@@ -64,16 +67,35 @@ pub(super) fn judge(busy: &mut Busy, names: [&str; 2], blocks: &[Vec<Block>; 2])
     let [base, split] = [0, 1].map(|side| totals(names[side], &blocks[side]));
     let of_block = |block: &Block| p95(block.others_ns.clone()) as f64;
     let rounds = blocks[0].iter().map(of_block).zip(blocks[1].iter().map(of_block));
-    let verdict = Difference::of_rounds(&Vec::from_iter(rounds), Test::new(1)).verdict;
-
-    let outcome = match verdict {
-        Verdict::Shorter => confirm(BusyOutcome::Protected, &split, &base),
-        Verdict::Longer => confirm(BusyOutcome::Harmed, &base, &split),
-        Verdict::Same => BusyOutcome::Same,
-        Verdict::Undecided => BusyOutcome::Undecided,
+    let test = Test {
+        looks: LOOKS,
+        ..Test::new(1)
     };
+    let difference = Difference::of_rounds(&Vec::from_iter(rounds), test);
+    let interval = difference.interval;
+
+    let is_large = interval.is_some_and(|interval| !may_be_process_variation(difference.base, interval));
+    let outcome = match difference.verdict {
+        Verdict::Shorter if is_large => confirm(BusyOutcome::Protected, &split, &base),
+        Verdict::Longer if is_large => confirm(BusyOutcome::Harmed, &base, &split),
+        _ => BusyOutcome::Undecided,
+    };
+
+    // The p95 of a few operations is never known to within a few percent. It is enough to exclude what users notice.
+    let limit_ns = unnoticed_ns(difference.base.min(difference.other));
+    let is_unnoticed = interval.is_some_and(|(low, high)| high.max(-low) <= limit_ns)
+        && base.p95_ns.abs_diff(split.p95_ns) as f64 <= limit_ns;
+    let shares_one_core = busy.cores == busy.own_cores + 1;
+
+    busy.rounds = blocks[0].len();
+    busy.difference_ns = interval;
     busy.sides = vec![base, split];
-    outcome
+    match outcome {
+        BusyOutcome::Protected | BusyOutcome::Harmed => outcome,
+        _ if is_unnoticed => BusyOutcome::Same,
+        _ if shares_one_core => BusyOutcome::TooFewCores,
+        _ => outcome,
+    }
 }
 
 /// Keeps the verdict of the rounds if the totals agree, and waits outside of the sides cannot explain it.
@@ -166,6 +188,34 @@ mod tests {
         assert_eq!(
             outcome(side([4, 3, 90, 4, 3, 70], 1), steady()),
             BusyOutcome::Undecided
+        );
+    }
+
+    #[test]
+    fn noisy_rounds_are_the_same_if_they_exclude_what_users_notice_and_else_name_the_shared_core() {
+        let judged = |base_ms: [u64; 6]| {
+            let block = |ms: u64| Block {
+                others_ns: vec![ms * MS; 20],
+                ..side([1; 6], 1).remove(0)
+            };
+            let blocks: [Vec<Block>; 2] =
+                [base_ms, [13, 11, 15, 12, 14, 13]].map(|rounds| rounds.map(block).into());
+            let mut busy = Busy {
+                cores: 2,
+                own_cores: 1,
+                ..Busy::default()
+            };
+            busy.outcome = judge(&mut busy, ["a", "b"], &blocks);
+            busy
+        };
+        assert_eq!(judged([11, 13, 10, 12, 14, 11]).outcome, BusyOutcome::Same);
+
+        let open = judged([11, 60, 10, 45, 9, 80]);
+        assert_eq!(open.outcome, BusyOutcome::TooFewCores);
+        assert!(
+            open.sentence().contains("of 2 cores, it leaves 1"),
+            "{}",
+            open.sentence()
         );
     }
 
