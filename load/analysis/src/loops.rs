@@ -62,19 +62,37 @@ struct LoopSum {
     traces: BTreeSet<TraceId>,
 }
 
+/// A loop of calls, and the number of those that a batch would save in an average request.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct CallLoop {
+    pub handler: HandlerName,
+    pub callee: HandlerName,
+    pub function: Option<String>,
+    /// Average number of repetitions in a call with this loop.
+    pub repeats_per_call: f64,
+    pub spare_calls: f64,
+}
+
+/// Returns each loop in a trace: its handler, what it repeats, and the repetitions.
+pub(crate) fn in_trace(trace: &TraceDetail) -> impl Iterator<Item = (&HandlerName, Repeated, Vec<&SpanRow>)> {
+    let mut by_call: BTreeMap<_, Vec<&SpanRow>> = BTreeMap::new();
+    for row in &trace.spans {
+        let span = &row.span;
+        if let Some(repeated) = Repeated::of_span(span) {
+            let key = (span.parent_id, &span.handler, &span.name, repeated);
+            by_call.entry(key).or_default().push(row);
+        }
+    }
+
+    by_call.retain(|_, rows| rows.len() >= LOOP_MIN);
+    by_call
+        .into_iter()
+        .map(|((_, handler, _, repeated), rows)| (handler, repeated, rows))
+}
+
 impl TracedLoops {
     pub(crate) fn add(&mut self, trace: &TraceDetail) {
-        let mut by_call: BTreeMap<_, Vec<&SpanRow>> = BTreeMap::new();
-        for row in &trace.spans {
-            let span = &row.span;
-            if let Some(repeated) = Repeated::of_span(span) {
-                let key = (span.parent_id, &span.handler, &span.name, repeated);
-                by_call.entry(key).or_default().push(row);
-            }
-        }
-
-        by_call.retain(|_, rows| rows.len() >= LOOP_MIN);
-        for ((_, handler, _, repeated), rows) in by_call {
+        for (handler, repeated, rows) in in_trace(trace) {
             let (least_ns, most_ns) = saving_ns(&rows);
             let sum = self.0.entry((handler.clone(), repeated)).or_default();
             sum.repeats += rows.len();

@@ -6,6 +6,7 @@ use std::time::Duration;
 use cleave_protocol::api::traces::TraceDetail;
 use cleave_protocol::{HandlerName, SpanKind, Transport};
 
+use crate::loops::{self, CallLoop, Repeated};
 use crate::statements::{LOOP_MIN, TracedStatements};
 
 /// One run of an operation that has a trace for each of its requests.
@@ -41,6 +42,8 @@ pub struct Survey {
     pub operation_work: Vec<Duration>,
     pub statements: TracedStatements,
     requests: Vec<Request>,
+    /// For each loop, how often a request has it, and its number of calls in a request.
+    loops: BTreeMap<(HandlerName, Repeated), (f64, f64)>,
 }
 
 /// One traced request.
@@ -100,6 +103,13 @@ impl Survey {
                 self.work_ns.entry(callee.clone()).or_default();
                 handlers.insert(callee.clone());
             }
+        }
+
+        // No request waits for the loops of its messages.
+        for (handler, repeated, rows) in loops::in_trace(&traces.request) {
+            let (count, calls) = self.loops.entry((handler.clone(), repeated)).or_default();
+            *count += weight;
+            *calls += weight * rows.len() as f64;
         }
 
         counts.retain(|_, count| *count >= LOOP_MIN);
@@ -168,6 +178,26 @@ impl Survey {
         Some(sum_ns)
     }
 
+    /// Returns the loop that has the most calls between these handlers and the others.
+    pub fn crossing_loop(&self, handlers: &[HandlerName]) -> Option<CallLoop> {
+        let crossing = self
+            .loops
+            .iter()
+            .filter_map(|((handler, repeated), (count, calls))| {
+                let Repeated::Call { callee, function } = repeated else {
+                    return None;
+                };
+                (handlers.contains(handler) != handlers.contains(callee) && *count > 0.0).then(|| CallLoop {
+                    handler: handler.clone(),
+                    callee: callee.clone(),
+                    function: function.clone(),
+                    repeats_per_call: calls / count,
+                    spare_calls: calls - count,
+                })
+            });
+        crossing.max_by(|a, b| a.spare_calls.total_cmp(&b.spare_calls))
+    }
+
     /// Returns the number of calls of a request between these handlers and the others.
     pub fn crossing_calls(&self, handlers: &[HandlerName]) -> f64 {
         let edges = self.calls.iter();
@@ -214,6 +244,18 @@ mod tests {
         assert_eq!(survey.crossing_calls(&names("prices+web")), 0.25);
         assert_eq!(survey.operation_work, [200, 1_500].map(Duration::from_nanos));
         assert_eq!(survey.entries, Handlers::from_iter(names("web")));
+    }
+
+    #[test]
+    fn loop_counts_by_the_mix_and_only_for_a_cut_that_it_crosses() {
+        let page = vec![request(&[])];
+        let quote = vec![request(&[crate::test_traces::calls(21, 2_000_000)])];
+        let survey = Survey::new(&[0.75, 0.25], &[vec![page], vec![quote; 2]]);
+
+        let found = survey.crossing_loop(&names("stock")).unwrap();
+        assert_eq!((found.repeats_per_call, found.spare_calls), (21.0, 5.0));
+        assert_eq!(survey.crossing_calls(&names("stock")), 5.25);
+        assert_eq!(survey.crossing_loop(&names("pricing+stock")), None);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! The run sends rare operations more often than the scenario does. Figures "of a request" are weighted back, so they
 //! describe an average request of the scenario's own mix.
 
+use cleave_load_analysis::loops::CallLoop;
 use cleave_load_analysis::verdict::{self, Change, Evidence, Judgement, Verdict};
 use cleave_protocol::api::placement::Placement;
 use cleave_protocol::{Cut, HandlerName};
@@ -55,6 +56,9 @@ pub struct RankedCut {
     /// Average number of calls of a request that cross the cut, without queued ones.
     #[serde(default)]
     pub crossing_calls: f64,
+    /// The N+1 pattern that has the most of these calls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crossing_loop: Option<CallLoop>,
     /// Tables that handlers on both sides of the cut use. The state store and the folders of a handler are its own.
     #[serde(default)]
     pub shared: Vec<SharedState>,
@@ -153,6 +157,7 @@ impl RankedCut {
             request_share: 0.0,
             surviving_share: None,
             crossing_calls: 0.0,
+            crossing_loop: None,
             shared: Vec::new(),
             obstacles: Vec::new(),
         }

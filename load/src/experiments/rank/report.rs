@@ -84,6 +84,7 @@ impl Run<'_> {
             cpu_share_max,
             request_share: self.survey.request_share(cut.handlers()),
             crossing_calls: self.survey.crossing_calls(cut.handlers()),
+            crossing_loop: self.survey.crossing_loop(cut.handlers()),
             shared: shared_tables(&self.rounds.totals[0].statements, cut),
             obstacles: self.added_failures(side).collect(),
             ..RankedCut::new(cut.clone(), self.sides[side].name.clone(), placement)

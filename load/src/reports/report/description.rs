@@ -115,8 +115,10 @@ impl Report {
 
     fn loop_sentence(&self) -> Option<String> {
         if let Some(ranked) = &self.ranking {
-            let side = ranking::side_with_loops(self, ranked)?;
-            return loops::sentence(side, Some(ranking::plain_name(ranked, &side.name)));
+            return loops::sentence_of_cut(ranked).or_else(|| {
+                let side = ranking::side_with_loops(self, ranked)?;
+                loops::sentence(side, Some(ranking::plain_name(ranked, &side.name)))
+            });
         }
 
         let side = loops::costliest(self)?;

@@ -2,10 +2,12 @@
 
 use cleave_load_analysis::loops::{Loop, Repeated};
 use cleave_load_analysis::statements::LOOP_MIN;
+use cleave_protocol::HandlerName;
 use cleave_report::document::{Section, Table};
 use cleave_report::format;
 
 use super::{PlacementResult, Report};
+use crate::reports::ranking::Ranking;
 
 /// Most characters of a statement in a table and in a sentence. JSON has all.
 const TABLE_CHARS_MAX: usize = 400;
@@ -36,13 +38,7 @@ pub(super) fn costliest(report: &Report) -> Option<&PlacementResult> {
 pub(super) fn sentence(placement: &PlacementResult, place: Option<&str>) -> Option<String> {
     let (first, others) = placement.loops.split_first()?;
     let (action, batch) = match &first.repeated {
-        Repeated::Call { callee, function } => {
-            let function = function.as_ref().map(|name| format!("`{name}` of "));
-            (
-                format!("calls {}{callee}", function.unwrap_or_default()),
-                "One call",
-            )
-        }
+        Repeated::Call { callee, function } => (calls(callee, function.as_deref()), "One call"),
         Repeated::Statement { text, .. } => (
             format!("runs `{}`", shortened(text, SENTENCE_CHARS_MAX)),
             "One statement",
@@ -68,6 +64,40 @@ pub(super) fn sentence(placement: &PlacementResult, place: Option<&str>) -> Opti
         );
     }
     Some(text)
+}
+
+/// Names the loop across the best cut that has one, and its part of the time that this cut adds. That part is calculated,
+/// as if all calls across the cut cost the same.
+pub(super) fn sentence_of_cut(ranking: &Ranking) -> Option<String> {
+    let mut cuts = ranking.cuts.iter();
+    let (cut, found) = cuts.find_map(|cut| Some((cut, cut.crossing_loop.as_ref()?)))?;
+    let share = (found.spare_calls / cut.crossing_calls).min(1.0);
+
+    let time = cut
+        .time
+        .filter(|time| time.interval_ns.is_some_and(|(low, _)| low > 0.0));
+    let saving = match time {
+        Some(time) => {
+            let [saved, added] = [share * time.added_ns, time.added_ns].map(format::duration_f64);
+            format!("≈{saved} of the {added} that the cut {} adds", cut.cut)
+        }
+        None => format!(
+            "{} of the calls across the cut {}",
+            format::whole_percent(share),
+            cut.cut
+        ),
+    };
+    Some(format!(
+        "N+1: {} {} {} times in a loop. One call for all would save {saving}.",
+        found.handler,
+        calls(&found.callee, found.function.as_deref()),
+        format::count(found.repeats_per_call.round() as u64)
+    ))
+}
+
+fn calls(callee: &HandlerName, function: Option<&str>) -> String {
+    let function = function.map(|name| format!("`{name}` of "));
+    format!("calls {}{callee}", function.unwrap_or_default())
 }
 
 /// Lists the loops of a placement.

@@ -1,5 +1,6 @@
 //! The screen and the page of a ranking with known figures.
 
+use cleave_load_analysis::loops::CallLoop;
 use cleave_load_analysis::test_traces::sequential_loop;
 use cleave_load_analysis::verdict::Change;
 use cleave_protocol::api::placement::Placement;
@@ -144,6 +145,34 @@ fn eight_cuts_fit_one_screen_with_the_size_and_a_loop() {
         );
     }
     assert!(screen.lines().count() <= 24, "{screen}");
+}
+
+#[test]
+fn first_screen_says_what_batching_saves_of_the_time_that_a_cut_adds() {
+    for (added_ms, saving) in [
+        (2.0, "≈1.60 ms of the 2.00 ms that the cut stock adds."),
+        (0.05, "80 % of the calls across the cut stock."),
+    ] {
+        let chatty = RankedCut {
+            crossing_calls: 25.0,
+            crossing_loop: Some(CallLoop {
+                handler: "pricing".parse().unwrap(),
+                callee: "stock".parse().unwrap(),
+                function: None,
+                repeats_per_call: 21.0,
+                spare_calls: 20.0,
+            }),
+            ..cut("stock", 0.02, added_ms)
+        };
+        let others = (2..8).map(|number| cut(&format!("other{number}"), 0.01, 1.5));
+        let mut report = report(others.chain([chatty, cut("catalog", 0.5, 0.2)]).collect());
+        report.sizes = Some(sizes(None));
+
+        let screen = report.to_document().to_screen().replace('\n', " ");
+        let expected =
+            format!("N+1: pricing calls stock 21 times in a loop. One call for all would save {saving}");
+        assert!(screen.contains(&expected), "{screen}");
+    }
 }
 
 #[test]
