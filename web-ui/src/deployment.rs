@@ -25,6 +25,10 @@ impl Purpose {
     /// Decides by the first bytes. If they say nothing, the name decides, and the server gives the reason for a refusal.
     pub fn of(file_name: &str, head: &[u8]) -> Self {
         match FileKind::of(head) {
+            None if head.is_empty() => Self::Skip(WrongFile {
+                reason: "the file is empty".to_owned(),
+                remedy: "copy, build or export it again",
+            }),
             Some(FileKind::Component | FileKind::CoreModule) => Self::Deploy,
             // The server reads more formats of traces than the first bytes show.
             Some(FileKind::Traces | FileKind::Gzip) => Self::Import,
@@ -191,8 +195,9 @@ mod tests {
             Purpose::Import
         );
         assert!(matches!(Purpose::of("a.wasm", b"<html>"), Purpose::Skip(_)));
-        assert_eq!(Purpose::of("a.wasm", b""), Purpose::Deploy);
-        assert_eq!(Purpose::of("a.json", b""), Purpose::Import);
+        assert!(matches!(Purpose::of("a.wasm", b""), Purpose::Skip(_)));
+        assert_eq!(Purpose::of("a.wasm", b"notes"), Purpose::Deploy);
+        assert_eq!(Purpose::of("a.json", b"notes"), Purpose::Import);
     }
 
     #[test]

@@ -84,7 +84,7 @@ fn samples(home: &Home, folder: &Path) -> Vec<Sample> {
     let pointer = "version https://git-lfs.github.com/spec/v1\noid sha256:4d7a\nsize 12345\n";
     let recording = r#"{"log": {"version": "1.2", "creator": {}, "entries": []}}"#;
 
-    let files: [(FileKind, Vec<u8>, &str); 18] = [
+    let files: [(FileKind, Vec<u8>, &str); 20] = [
         (
             Component,
             read_component("examples/hello"),
@@ -127,6 +127,8 @@ fn samples(home: &Home, folder: &Path) -> Vec<Sample> {
             "`cleave wit FILE`",
         ),
         (Wit, of_repository("handlers/wit/shop.wit"), "`cleave new"),
+        (Picture, b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR".into(), "another file"),
+        (Pdf, b"%PDF-1.7\n%\xe2\xe3\xcf\xd3\n".into(), "another file"),
     ];
     let sample = |(kind, content, remedy)| Sample {
         kind,

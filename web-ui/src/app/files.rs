@@ -140,8 +140,8 @@ impl Files {
             let mut traces = Vec::new();
             let mut skipped = Vec::new();
             for file in taken {
-                let head = read_head(&file).await.unwrap_or_default();
-                match Purpose::of(&file.name(), &head) {
+                let head = read_head(&file).await;
+                match head.map_or(Purpose::Import, |head| Purpose::of(&file.name(), &head)) {
                     Purpose::Deploy => components.push(file),
                     Purpose::Import => traces.push(file),
                     Purpose::Skip(wrong) => skipped.push((file.name(), wrong)),

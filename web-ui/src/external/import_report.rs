@@ -22,6 +22,7 @@ pub struct ImportReport {
     pub range: Option<TimeRange>,
     /// A sentence for each file that was skipped or had rejected spans.
     pub problems: Vec<String>,
+    pub has_skipped: bool,
 }
 
 impl ImportReport {
@@ -31,6 +32,10 @@ impl ImportReport {
             Ok(imported) => imported,
             Err(problem) => return self.skip(file, &problem.detail),
         };
+        if imported.spans == 0 && imported.refused == 0 {
+            return self.skip(file, "the file has no spans");
+        }
+
         if imported.refused > 0 {
             let file = format::escape_bidi(file.to_owned());
             let spans = format::plural(imported.refused, "span was", "spans were");
@@ -49,6 +54,7 @@ impl ImportReport {
 
     /// Adds a file that was not imported.
     pub fn skip(&mut self, file: &str, reason: &str) {
+        self.has_skipped = true;
         let file = format::escape_bidi(file.to_owned());
         self.problems.push(format!("{file} was skipped: {reason}"));
     }

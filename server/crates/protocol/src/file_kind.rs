@@ -31,6 +31,16 @@ const ARCHIVES: [&[u8]; 4] = [
     b"7z\xbc\xaf\x27\x1c",
 ];
 
+/// First bytes of PNG, JPEG, GIF and TIFF.
+const PICTURES: [&[u8]; 6] = [
+    b"\x89PNG\r\n",
+    b"\xff\xd8\xff",
+    b"GIF87a",
+    b"GIF89a",
+    b"II*\0",
+    b"MM\0*",
+];
+
 /// What a file is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileKind {
@@ -57,6 +67,8 @@ pub enum FileKind {
     SpinManifest,
     Proto,
     Wit,
+    Picture,
+    Pdf,
 }
 
 /// A file of another kind than its place needs.
@@ -96,6 +108,9 @@ impl FileKind {
             [0x7f, b'E', b'L', b'F', ..] | [0xce | 0xcf, 0xfa, 0xed, 0xfe, ..] => Some(Self::NativeCode),
             [b'M', b'Z', ..] if has_windows_header(head) => Some(Self::NativeCode),
             [b'B', b'Z', b'h', _, b'1', b'A', b'Y', b'&', ..] => Some(Self::Archive),
+            [b'R', b'I', b'F', b'F', _, _, _, _, b'W', b'E', b'B', b'P', ..] => Some(Self::Picture),
+            _ if PICTURES.iter().any(|start| head.starts_with(start)) => Some(Self::Picture),
+            _ if head.starts_with(b"%PDF-") => Some(Self::Pdf),
             _ if head.starts_with(b"SQLite format 3\0") => Some(Self::Sqlite),
             _ if ARCHIVES.iter().any(|start| head.starts_with(start)) => Some(Self::Archive),
             _ => match first_tar_entry(head) {
@@ -134,6 +149,8 @@ impl FileKind {
                 | Self::Gzip
                 | Self::Backup
                 | Self::Sqlite
+                | Self::Picture
+                | Self::Pdf
         )
     }
 
@@ -158,6 +175,8 @@ impl FileKind {
             Self::SpinManifest => "a manifest of Spin",
             Self::Proto => "a `.proto` file",
             Self::Wit => "a WIT file",
+            Self::Picture => "a picture",
+            Self::Pdf => "a PDF document",
         }
     }
 
@@ -188,6 +207,7 @@ impl FileKind {
             }
             Self::Proto => "convert it into WIT with `cleave wit FILE`",
             Self::Wit => "build a component that implements it; `cleave new NAME` starts such a project",
+            Self::Picture | Self::Pdf => "choose another file",
         }
     }
 }

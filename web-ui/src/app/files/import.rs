@@ -18,6 +18,9 @@ use crate::external::import_report::ImportReport;
 use crate::format;
 use crate::route::Route;
 
+const TAKES: &str =
+    "Cleave takes WebAssembly components (.wasm), and trace files of OpenTelemetry, Jaeger or Zipkin.";
+
 /// State of the import.
 #[derive(Clone, Copy)]
 pub(super) struct Import {
@@ -95,7 +98,7 @@ impl Import {
             focus("#main");
         };
         view! {
-            <div>{summary} <ul class="bad">{problems}</ul></div>
+            <div>{summary} <ul class="bad">{problems}</ul> {report.has_skipped.then(|| view! { <p class="soft" data-takes="">{TAKES}</p> })}</div>
             <button class="btn small" data-action="dismiss-import" on:click=dismiss>"Dismiss"</button>
         }
         .into_any()

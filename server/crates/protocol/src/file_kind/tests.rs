@@ -102,6 +102,17 @@ fn native_code_of_every_system_is_recognized() {
 }
 
 #[test]
+fn pictures_of_every_usual_format_are_recognized() {
+    let svg = b"<?xml version='1.0'?>\n<svg>";
+    for file in PICTURES
+        .into_iter()
+        .chain([&b"RIFF\x10\0\0\0WEBPVP8"[..], b"<svg>", svg])
+    {
+        assert_eq!(FileKind::of(file), Some(Picture), "{file:?}");
+    }
+}
+
+#[test]
 fn only_another_known_kind_is_a_mismatch() {
     assert_eq!(Config.mismatch(b"[ingress]\nlisten = "), None);
     assert_eq!(Config.mismatch(b"[ingres]"), None);

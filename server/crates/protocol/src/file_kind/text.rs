@@ -59,6 +59,8 @@ pub(super) fn kind_of(head: &[u8]) -> Option<FileKind> {
         Some(FileKind::LfsPointer)
     } else if begins("<!doctype html") || begins("<html") {
         Some(FileKind::Html)
+    } else if begins("<svg") || (begins("<?xml") && text.contains("<svg")) {
+        Some(FileKind::Picture)
     } else {
         of_source(text).or_else(|| of_toml(text))
     }

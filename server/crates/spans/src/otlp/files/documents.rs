@@ -56,6 +56,8 @@ pub struct Documents {
     /// True if the buffer has the end of the file.
     is_complete: bool,
     is_protobuf: bool,
+    /// True after the first document in JSON.
+    has_json: bool,
     /// The rests of long lists, the innermost last. They are still in the buffer.
     lists: Vec<LongList>,
 }
@@ -83,6 +85,7 @@ impl Documents {
             line: 1,
             is_complete: false,
             is_protobuf: false,
+            has_json: false,
             lists: Vec::new(),
         };
         documents.fill()?;
@@ -201,13 +204,18 @@ impl Documents {
                 None if self.is_complete => return Ok(None),
                 Some(Err(error)) if self.is_complete || !is_cut(&error) => {
                     let invalid = || Error::File(format!("the file is not valid JSON: {error}"));
-                    return Err(unsupported::unsupported_text(rest).unwrap_or_else(invalid));
+                    // After the first document, other text is a damage.
+                    let other = || unsupported::other_text(rest).filter(|_| !self.has_json);
+                    return Err(unsupported::unsupported_text(rest)
+                        .or_else(other)
+                        .unwrap_or_else(invalid));
                 }
                 None | Some(Err(_)) => {
                     self.fill()?;
                     continue;
                 }
             };
+            self.has_json = true;
             let length = json.len();
             let line = self.line;
             if length > PART_BYTES {

@@ -22,11 +22,38 @@ const CONSOLE_FORMATS: [(&str, &str); 6] = [
 /// Number of bytes that are searched for such a string.
 const SNIFF_BYTES_MAX: usize = 64 << 10;
 
+/// Number of bytes that are searched for control characters.
+const CONTROL_BYTES_MAX: usize = 512;
+
 /// Fails if a file is of another known kind. A binary one would otherwise pass for damaged text, and a recording for JSON
 /// without spans. No such file has spans: JSON with their keys counts as traces, and nothing else can be read.
 pub(super) fn check_kind(file: &[u8]) -> Result<(), Error> {
     let wrong = FileKind::Traces.mismatch(file);
-    wrong.map_or(Ok(()), |wrong| Err(Error::File(wrong.to_string())))
+    match wrong {
+        Some(wrong) => Err(Error::File(wrong.to_string())),
+        None if is_binary(file) => Err(no_trace_file("binary data of an unknown format")),
+        None => Ok(()),
+    }
+}
+
+/// Returns true if a file has control characters that no text has. In UTF-16, any byte can be a part of a letter.
+fn is_binary(file: &[u8]) -> bool {
+    let may_be_text = matches!(file, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [b'{' | b'[', ..]);
+    let mut head = file.iter().take(CONTROL_BYTES_MAX);
+    !may_be_text && head.any(|byte| matches!(byte, 1..=8 | 14..=26))
+}
+
+fn no_trace_file(found: &str) -> Error {
+    Error::File(format!(
+        "the file is {found}, not a trace file; supported are {SUPPORTED_FORMATS}"
+    ))
+}
+
+/// Returns the error for the beginning of a file that is no JSON, unless it looks like damaged JSON.
+pub(super) fn other_text(file: &[u8]) -> Option<Error> {
+    let start = file.strip_prefix(b"[").unwrap_or(file).trim_ascii_start();
+    let is_json = matches!(start.first(), None | Some(b'{' | b'['));
+    (!is_json).then(|| no_trace_file("text"))
 }
 
 /// Returns an error that names the format of a text that is not JSON, or `None` if the format is unknown.
