@@ -36,6 +36,7 @@ pub mod json_text;
 pub mod labs;
 pub mod learn;
 pub mod load_form;
+pub mod load_test;
 pub mod log_blocks;
 pub mod map;
 pub mod message_content;

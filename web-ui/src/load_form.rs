@@ -1,10 +1,13 @@
 //! `LoadForm`: the fields of the load-test page, and the request that they describe.
 
+pub mod refusal;
 pub mod subjects;
 
 use std::collections::BTreeMap;
 
-use cleave_protocol::api::load_tests::{ComparedPlacement, DURATION_MAX_S, LoadTestRequest, RATE_MAX};
+use cleave_protocol::api::load_tests::{
+    ComparedPlacement, DURATION_MAX_S, LoadTestRequest, PLACEMENTS_MAX, RATE_MAX,
+};
 use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::{Cut, HandlerName, TransportOptions};
 
@@ -59,9 +62,8 @@ impl LoadForm {
             "knee" => request.more_options = [("find-knee".to_owned(), String::new())].into(),
             _ => {}
         }
-        for field in subject.fields.iter().chain(subject.more) {
-            let typed = self.texts.get(field.name).map_or("", |text| text.trim());
-            let text = match (field.kind, typed) {
+        for field in subject.all_fields() {
+            let text = match (field.kind, self.text(field)) {
                 (FieldKind::Optional(_) | FieldKind::Flag(_), "") => continue,
                 (FieldKind::Required(_), "") => return Err((field.name, "Fill in this field.".to_owned())),
                 (FieldKind::Preset(text), "") | (FieldKind::Flag(text), _) | (_, text) => text,
@@ -69,6 +71,10 @@ impl LoadForm {
             set(&mut request, field, text, current).map_err(|error| (field.name, error))?;
         }
         Ok(request)
+    }
+
+    fn text(&self, field: &Field) -> &str {
+        self.texts.get(field.name).map_or("", |text| text.trim())
     }
 }
 
@@ -79,6 +85,7 @@ fn set(request: &mut LoadTestRequest, field: &Field, text: &str, current: &Place
         .map(str::trim)
         .filter(|part| !part.is_empty())
         .collect();
+    let has_baseline = request.more_options.contains_key("baseline");
     let mut pass_on = |value: String| request.more_options.insert(field.name.to_owned(), value);
     match field.name {
         "rate" if parts.len() > 1 => {
@@ -94,6 +101,9 @@ fn set(request: &mut LoadTestRequest, field: &Field, text: &str, current: &Place
             pass_on(format!("{:.0}ms", seconds * 1_000.0));
         }
         "thresholds" => request.thresholds = parts.into_iter().map(str::to_owned).collect(),
+        "tolerance" if !has_baseline => {
+            return Err("Also enter the run that this one must not be worse than.".to_owned());
+        }
         "name" => request.name = Some(text.to_owned()),
         "handlers" => request.split = cuts(&parts.join(","))?,
         "size-for" => *request = std::mem::take(request).with_sizes_for(optional_rate(text)?),
@@ -103,8 +113,8 @@ fn set(request: &mut LoadTestRequest, field: &Field, text: &str, current: &Place
         "placements" => {
             let sides = parts.into_iter().map(|text| placement(text, current));
             request.compare = sides.collect::<Result<_, _>>()?;
-            if request.compare.len() < 2 {
-                return Err("Enter at least two placements.".to_owned());
+            if !(2..=PLACEMENTS_MAX).contains(&request.compare.len()) {
+                return Err(format!("Enter 2 to {PLACEMENTS_MAX} placements."));
             }
         }
         _ => {

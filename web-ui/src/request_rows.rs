@@ -94,6 +94,12 @@ fn note(proposal: &Proposal) -> String {
     }
 }
 
+/// Returns what the user must correct in a chosen row.
+pub fn error(row: &RequestRow) -> Option<String> {
+    let is_sent = row.is_chosen && !row.text.trim().is_empty();
+    is_sent.then(|| chosen(std::slice::from_ref(row)).err())?
+}
+
 /// Returns the chosen requests, or what the user must correct.
 pub fn chosen(rows: &[RequestRow]) -> Result<Vec<RequestLine>, String> {
     let texts = rows

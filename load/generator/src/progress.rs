@@ -21,6 +21,8 @@ pub enum Event {
     Second(Second),
     /// What a comparison has found so far.
     Estimate(LoadEstimate),
+    /// Estimated time until the current part of the run ends.
+    Remaining(Duration),
 }
 
 /// Stats of the requests of one second.
@@ -60,6 +62,7 @@ impl fmt::Display for Event {
         match self {
             Self::Phase(text) | Self::Notice(text) => out.write_str(text),
             Self::Estimate(estimate) => write!(out, "  so far, {estimate}"),
+            Self::Remaining(time) => write!(out, "  about {} s left", time.as_secs()),
             Self::Second(second) => {
                 let warmup = if second.is_warmup { " (warm-up)" } else { "" };
                 write!(

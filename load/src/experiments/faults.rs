@@ -278,6 +278,7 @@ impl Run<'_> {
 
     fn announce(&self, faults: usize, in_sequence: usize) {
         let time = (self.plan.fault_time() + 2 * RECOVERY_MIN) * in_sequence as u32;
+        (self.driver.sink)(&Event::Remaining(time));
         (self.driver.sink)(&Event::Notice(format!(
             "Injecting {} at {} requests/s: about {} s.",
             plural(faults as u64, "fault", "faults"),

@@ -46,6 +46,7 @@ pub async fn run(options: &Options, plan: &PeakPlan, lease: &Lease) -> anyhow::R
     let blocks = plan.blocks(&current);
     let seconds = Duration::from_nanos(plan.warmup_ns.saturating_add(plan.duration_ns())).as_secs()
         * blocks.len() as u64;
+    (lease.sink)(&Event::Remaining(Duration::from_secs(seconds)));
     (lease.sink)(&Event::Notice(format!(
         "Measuring {} of {} times {} requests/s: about {seconds} s.",
         format::plural(blocks.len() as u64, "peak", "peaks"),

@@ -121,6 +121,7 @@ pub async fn run(rank: &Rank, lease: &Lease) -> anyhow::Result<Report> {
         cuts,
         sides: sides.clone(),
     };
+    sink(&Event::Remaining(end.saturating_duration_since(Instant::now())));
     let mut ranking = run.measure(end).await?;
     ranking.left_out = left_out(&run.survey, &deployed, &run.cuts);
     ranking.weights = run

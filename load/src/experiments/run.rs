@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use cleave_client::Client;
 use cleave_load_generator::client::Target;
-use cleave_load_generator::progress::Sink;
+use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::recorder::nanos;
 use cleave_load_generator::stop::Stop;
 use cleave_load_generator::variables::VariableValues;
@@ -139,6 +139,7 @@ pub async fn run(
     let queries = QueryCounter::start(driver.meter.api()).await;
     let fallbacks = FallbackCounter::start(driver.meter.api(), &[]).await;
     let plan = driver.plan(&name, rate_per_s, warmup, duration);
+    sink(&Event::Remaining(warmup + duration));
     let outcome = driver.open_loop(&plan).await?;
     let totals = driver.totals(&plan, &outcome, queries).await;
     driver.notes.extend(fallbacks.note(&driver.api).await);

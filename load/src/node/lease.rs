@@ -111,7 +111,7 @@ impl Lease {
                         ExperimentKind::LoadTest => format!("{} s so far", second.elapsed.as_secs()),
                     };
                 }
-                Event::Notice(_) | Event::Estimate(_) => {}
+                Event::Notice(_) | Event::Estimate(_) | Event::Remaining(_) => {}
             }
             of_user(event);
         });

@@ -41,6 +41,9 @@ pub struct RunDiff {
     /// Runs whose times are not reliable, each with the reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unreliable: Vec<String>,
+    /// True if one of the runs was stopped before its times were complete. Then nothing has a verdict.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub cut_short: bool,
     /// A warning, if the runs are known to have measured different kinds of build.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mixed_builds: Option<String>,

@@ -10,6 +10,7 @@ pub mod values;
 use std::path::PathBuf;
 
 use cleave_load_model::schedule::Arrivals;
+use cleave_protocol::api::load_tests::LoadKind;
 use cleave_protocol::transport::Delay;
 use cleave_protocol::{Cut, HandlerName};
 use serde::{Deserialize, Serialize};
@@ -171,6 +172,20 @@ impl Experiment {
     /// Returns true if the experiment measures the costs of its sides.
     pub fn is_comparison(&self) -> bool {
         self.sides.are_named() && matches!(self.kind, Kind::Steady | Kind::Knee(_))
+    }
+
+    /// Returns the kind under which it is listed.
+    pub fn listed_kind(&self) -> LoadKind {
+        match self.kind {
+            Kind::Knee(_) => LoadKind::Knee,
+            Kind::Peak { .. } => LoadKind::Peak,
+            Kind::Verification { .. } => LoadKind::Verification,
+            _ if self.sides.rank => LoadKind::Ranking,
+            _ if self.is_comparison() => LoadKind::Comparison,
+            _ if self.faults.is_some() => LoadKind::Faults,
+            _ if self.replicas_alone().is_some() => LoadKind::Replicas,
+            _ => LoadKind::LoadTest,
+        }
     }
 
     pub fn is_peak(&self) -> bool {

@@ -532,6 +532,11 @@ impl Report {
         self.changes.first().filter(|_| has_overlay)
     }
 
+    /// Returns true if the run was stopped before its times were complete. A stop during later faults leaves them valid.
+    pub(crate) fn is_cut_short(&self) -> bool {
+        self.interrupted && !self.comparisons.iter().any(Comparison::has_interval)
+    }
+
     /// Returns true if the server may have recorded traces of this run.
     pub fn has_traces(&self) -> bool {
         !matches!(self.sampling.as_str(), UNKNOWN_SAMPLING | "off")

@@ -1,5 +1,7 @@
 //! What the Load page can measure, and the fields of each measurement. They are the modes and options of `cleave load`.
 
+use cleave_protocol::api::load_tests::LoadKind;
+
 /// A field of the form. Its name is that of an option, unless `LoadForm::request` treats it specially.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Field {
@@ -93,6 +95,25 @@ impl Subject {
     pub fn find(value: &str) -> &'static Self {
         let mut all = GROUPS.iter().flat_map(|(_, subjects)| *subjects);
         all.find(|subject| subject.value == value).unwrap_or(&SINGLE[0])
+    }
+
+    /// Returns the subject that starts a test of this kind.
+    pub fn of_kind(kind: LoadKind) -> &'static Self {
+        Self::find(match kind {
+            LoadKind::LoadTest => "current",
+            LoadKind::Comparison => "split",
+            LoadKind::Ranking => "rank",
+            LoadKind::Faults => "faults",
+            LoadKind::Peak => "peak",
+            LoadKind::Replicas => "scale",
+            LoadKind::Knee => "knee",
+            LoadKind::Verification => "verify",
+            LoadKind::Prediction => "predict",
+        })
+    }
+
+    pub fn all_fields(&self) -> impl Iterator<Item = &'static Field> {
+        self.fields.iter().chain(self.more)
     }
 
     /// Returns true if it sends the requests of a scenario that the form can name.

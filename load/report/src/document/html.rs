@@ -146,8 +146,9 @@ fn table_html(table: &Table, out: &mut String) {
             let alignment = if column.is_number { "num " } else { "" };
             let _ = write!(
                 out,
-                "<td class=\"{alignment}{}\">{}</td>",
+                "<td class=\"{alignment}{}\" data-column=\"{}\">{}</td>",
                 class(cell.tone),
+                escape(&column.name),
                 with_code(&cell.text)
             );
         }

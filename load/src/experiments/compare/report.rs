@@ -175,6 +175,13 @@ impl<B: Blocks> Run<'_, B> {
         };
         report.use_medians_of_rounds();
         report.withdraw_process_variation();
+        if report.interrupted {
+            // Whoever stops at a pleasing moment would otherwise choose the verdict.
+            let of_levels = report.levels.iter_mut().flat_map(|level| &mut level.comparisons);
+            of_levels
+                .chain(&mut report.comparisons)
+                .for_each(Comparison::withdraw_verdicts);
+        }
 
         let limits = self.generator_limits.iter().flatten();
         report.notes.extend(

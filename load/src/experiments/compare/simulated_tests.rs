@@ -423,6 +423,7 @@ async fn report_has_only_the_rounds_before_a_change() {
         )
         .await;
         assert_eq!((report.rounds, report.interrupted), (rounds, true));
+        assert!(report.is_cut_short());
         let title = report.to_document().title;
         assert!(
             title.starts_with("Stopped early. ") && title.contains("not enough"),

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use cleave_load_generator::journal::Attempt;
 use cleave_load_generator::meter::Meter;
 use cleave_load_generator::open_loop::OpenLoopPlan;
+use cleave_load_generator::progress::Event;
 use cleave_report::format::significant;
 
 use super::blocks::Blocks;
@@ -104,6 +105,9 @@ impl<B: Blocks> Run<'_, B> {
                 self.stages[index].layout.rounds = rounds;
                 break;
             }
+
+            let rounds_left = stage.layout.rounds.saturating_sub(rounds).max(1);
+            (self.driver.sink)(&Event::Remaining((now - began) * rounds_left as u32));
         }
         Ok(())
     }

@@ -168,6 +168,8 @@ impl RunDiff {
             ..test
         };
         let other_method = method::difference(baseline, run);
+        let cut_short = run.is_cut_short() || baseline.newest().is_cut_short();
+        let judges_times = other_method.is_none() && !cut_short;
         let placements = pairs.iter().map(|(placement, earlier)| {
             let of_all = metrics(placement, earlier, test);
             let mut diff = PlacementDiff {
@@ -175,8 +177,14 @@ impl RunDiff {
                 operations: operations::compare(placement, earlier, &of_all, test_of_operations),
                 metrics: [benefits::metrics(baseline.newest(), run, &placement.name), of_all].concat(),
             };
-            if other_method.is_some() {
+            if !judges_times {
                 method::leave_times_open(&mut diff);
+            }
+            if cut_short {
+                let of_operations = diff.operations.iter_mut().flat_map(|one| &mut one.metrics);
+                of_operations
+                    .chain(&mut diff.metrics)
+                    .for_each(MetricDiff::withdraw_verdict);
             }
             diff
         });
@@ -195,9 +203,10 @@ impl RunDiff {
             baseline: baseline.name.clone(),
             runs: baseline.runs.len(),
             tolerance: Some(baseline.tolerance),
-            split_costs: match other_method {
-                Some(_) => Vec::new(),
-                None => CostChange::of_runs(baseline.newest(), run),
+            split_costs: if judges_times {
+                CostChange::of_runs(baseline.newest(), run)
+            } else {
+                Vec::new()
             },
             changed_modules: changed_modules(baseline.newest(), run),
             other_load: baseline
@@ -216,6 +225,7 @@ impl RunDiff {
                 .filter_map(|(name, flaw)| Some(format!("{name} ({})", flaw?)))
                 .collect(),
             mixed_builds,
+            cut_short,
             build: run.build,
         })
     }

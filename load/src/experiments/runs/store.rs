@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use cleave_protocol::api::load_runs::{LoadRun, LoadRunPlacement};
 use cleave_protocol::{InvalidInput, invalid};
 
+use crate::reports::experiment::Experiment;
 use crate::reports::report::{PlacementResult, Report, RunInfo};
 
 /// Number of runs that are kept. Of the others, those without a name are deleted first.
@@ -187,7 +188,7 @@ impl Store {
     }
 
     /// Returns the numbers of all runs, the highest first.
-    fn ids(&self) -> Result<Vec<u32>, Error> {
+    pub fn ids(&self) -> Result<Vec<u32>, Error> {
         let entries = match fs::read_dir(&self.directory) {
             Ok(entries) => entries,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -300,9 +301,9 @@ fn summarize(report: &Report) -> LoadRun {
         p99_ns: placement.latency_ns.map(|latency| latency.p99),
         cpu_seconds_per_request: placement.own_cpu_seconds(),
     };
-    LoadRun {
+    let mut run = LoadRun {
         id: info.id,
-        damaged: None,
+        kind: Experiment::of_run(report).listed_kind(),
         name: info.name,
         ended_unix_ms: info.ended_unix_ms,
         version: info.version,
@@ -315,5 +316,11 @@ fn summarize(report: &Report) -> LoadRun {
         target: report.target.clone(),
         rate_per_s: report.rate_per_s,
         placements: report.placements.iter().map(placement).collect(),
+        ..LoadRun::default()
+    };
+    for impact in report.resilience.iter().flat_map(|faults| &faults.impacts) {
+        let hit = run.injected.entry(impact.fault.to_string()).or_default();
+        hit.extend(impact.handlers.iter().cloned());
     }
+    run
 }

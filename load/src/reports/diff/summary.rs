@@ -113,6 +113,10 @@ impl RunDiff {
         };
         match open.as_slice() {
             _ if self.has_regression() => None,
+            _ if self.cut_short => Some(format!(
+                "There is no verdict against {}, because a run was stopped.",
+                self.baseline
+            )),
             [] => (!has_lead).then(|| format!("No regression{against}.")),
             // Short rounds leave most tails open. The headline has the answer, and the tables have these.
             _ if !self.split_costs.is_empty() => Some(format!(

@@ -180,6 +180,15 @@ impl Comparison {
         }
     }
 
+    pub(super) fn has_interval(&self) -> bool {
+        let mut metrics = self
+            .operations
+            .iter()
+            .map(|one| &one.metric)
+            .chain(&self.differences);
+        metrics.any(|metric| metric.interval.is_some())
+    }
+
     fn metrics_mut(&mut self) -> impl Iterator<Item = &mut ComparedMetric> {
         let operations = self.operations.iter_mut().map(|operation| &mut operation.metric);
         self.differences.iter_mut().chain(operations)

@@ -8,26 +8,30 @@ mod diff;
 mod input;
 mod more_options;
 mod process;
+mod progress;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
-use cleave_load::experiments::job::Job;
+use cleave_load::experiments::job::{Job, Task};
 use cleave_load::experiments::runs::{self, Store};
+use cleave_load::reports::experiment::Experiment;
 use cleave_load::reports::report::Report;
 use cleave_protocol::api::load_runs::{LoadDiff, LoadRun};
-use cleave_protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestState, SCENARIO_FILE};
+use cleave_protocol::api::load_tests::{LoadKind, LoadTest, LoadTestRequest, LoadTestStatus, SCENARIO_FILE};
 use cleave_report::document::Document;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::process::LoadProcess;
+use self::progress::Progress;
 use crate::ApiError;
 
 /// Folder below the data directory for stored runs, if the environment names no home directory.
@@ -49,6 +53,9 @@ pub enum Error {
     /// Only one test can run at a time.
     #[error("a load test is running; wait for its end or stop it")]
     Busy,
+    /// The test that has stored this run would store it again at its end.
+    #[error("run {0} is still being measured; wait for its end or stop it")]
+    InProgress(u32),
     /// No run has this number.
     #[error("there is no stored run {0}; `cleave load ls` lists them")]
     NotFound(String),
@@ -61,7 +68,7 @@ impl From<Error> for ApiError {
     fn from(error: Error) -> Self {
         match error {
             Error::Invalid(message) => Self::invalid(message),
-            Error::Busy => Self::load_test_running(error),
+            Error::Busy | Error::InProgress(_) => Self::load_test_running(error),
             Error::NotFound(_) => Self::not_found(error),
             Error::Io(_) => Self::internal(&error),
         }
@@ -104,7 +111,7 @@ struct EnteredScenario {
 
 /// The running or last test.
 struct Current {
-    test: LoadTest,
+    progress: Progress,
     stop: CancellationToken,
     /// Its scenario, if that was entered.
     entered: Option<EnteredScenario>,
@@ -138,15 +145,19 @@ impl LoadTests {
     }
 
     /// Starts a test. `experiments` is their number on this node; the map's traffic pauses while there are any.
+    /// Blocks on files.
     pub fn start(
         &self,
         request: &LoadTestRequest,
         user: Option<&str>,
         experiments: watch::Receiver<usize>,
     ) -> Result<LoadTest, Error> {
+        let repeated = request.repeat.and_then(|run| self.store.read(run).ok());
         let mut current = self.current.lock();
-        let is_running = |current: &Current| current.test.state == LoadTestState::Running;
-        if current.as_ref().is_some_and(is_running) {
+        if current
+            .as_ref()
+            .is_some_and(|current| current.progress.is_running())
+        {
             return Err(Error::Busy);
         }
         let entered = self.entered_scenario(request, user, current.as_ref());
@@ -154,7 +165,16 @@ impl LoadTests {
         self.clear_folder()?;
 
         let command = request.command(&self.target.to_string(), &self.api.to_string());
+        let kind = match &job.task {
+            Task::Experiment(experiment) => experiment.listed_kind(),
+            // The process says why a run cannot be read.
+            Task::Repetition(_) => repeated.map_or_default(|run| Experiment::of_run(&run).listed_kind()),
+            Task::Prediction(_) => LoadKind::Prediction,
+        };
         let test = LoadTest {
+            kind,
+            title: progress::title(request, kind),
+            repeats: request.repeat,
             command,
             is_traffic: request.is_traffic(),
             started_unix_ms: self.clock.now_ms(),
@@ -162,7 +182,7 @@ impl LoadTests {
         };
         let stop = self.tasks.token().child_token();
         let started = Current {
-            test: test.clone(),
+            progress: Progress::new(test.clone()),
             stop: stop.clone(),
             entered: entered.map(|toml| EnteredScenario {
                 toml,
@@ -178,9 +198,9 @@ impl LoadTests {
         };
 
         let shown = Arc::clone(&self.current);
-        let update = move |change: &dyn Fn(&mut LoadTest)| {
+        let update = move |change: &dyn Fn(&mut Progress)| {
             if let Some(current) = shown.lock().as_mut() {
-                change(&mut current.test);
+                change(&mut current.progress);
             }
         };
         self.tasks.for_api().spawn("load-test", process.run(stop, update));
@@ -195,7 +215,7 @@ impl LoadTests {
         last: Option<&Current>,
     ) -> Option<String> {
         let mut entered = self.entered.lock();
-        entered.extend(last.and_then(|last| last.test.run.zip(last.entered.clone())));
+        entered.extend(last.and_then(|last| last.progress.test.run.zip(last.entered.clone())));
         if entered.len() > ENTERED_MAX {
             entered.pop_first();
         }
@@ -238,24 +258,37 @@ impl LoadTests {
     /// Returns the report of the last test, if it has ended and has a page. Blocks on files.
     pub fn last_page(&self) -> Result<Option<String>, Error> {
         let file = self.folder.join(REPORT_FILE);
-        let has_report = self.current().is_some_and(|test| test.has_report);
+        let has_report = self.status().test.is_some_and(|test| test.has_report);
         let page = has_report.then(|| fs::read_to_string(&file)).transpose();
         page.map_err(|error| Error::Io(format!("cannot read `{}`: {error}", file.display())))
     }
 
-    /// Returns the running or last test.
-    pub fn current(&self) -> Option<LoadTest> {
-        self.current.lock().as_ref().map(|current| current.test.clone())
+    /// Returns the running or last test, and which runs exist. Blocks on files.
+    pub fn status(&self) -> LoadTestStatus {
+        // The test comes first, so that the folder has its run unless somebody has deleted that.
+        let mut test = (self.current.lock().as_ref()).map(|current| current.progress.at(Instant::now()));
+        let stored_runs = self.store.ids().ok();
+        if let (Some(test), Some(stored)) = (&mut test, &stored_runs) {
+            test.is_deleted = test.run.take_if(|run| !stored.contains(run)).is_some();
+            test.has_report &= !test.is_deleted;
+        }
+
+        let file = self.scenario_file();
+        LoadTestStatus {
+            test,
+            has_scenario: file.is_some(),
+            scenario_file: file.map(|file| file.display().to_string()),
+            stored_runs,
+        }
     }
 
     /// Stops the running test. Its report covers what ran. Returns false if none is running.
     pub fn stop(&self) -> bool {
         let mut current = self.current.lock();
-        let is_running = |current: &&mut Current| current.test.state == LoadTestState::Running;
-        let Some(running) = current.as_mut().filter(is_running) else {
+        let Some(running) = current.as_mut().filter(|current| current.progress.is_running()) else {
             return false;
         };
-        running.test.is_stopped = true;
+        running.progress.test.is_stopped = true;
         running.stop.cancel();
         true
     }
@@ -279,8 +312,8 @@ impl LoadTests {
     /// Returns true if the faults of a run are still being measured. Until then, its file says that it has ended early.
     fn is_in_progress(&self, id: u32) -> bool {
         let current = self.current.lock();
-        let test = current.as_ref().map(|current| &current.test);
-        test.is_some_and(|test| test.state == LoadTestState::Running && test.run == Some(id))
+        let progress = current.as_ref().map(|current| &current.progress);
+        progress.is_some_and(|progress| progress.is_running() && progress.test.run == Some(id))
     }
 
     /// Compares a stored run with an earlier one. Blocks on files.
@@ -300,8 +333,12 @@ impl LoadTests {
 
     /// Deletes a stored run and its entered scenario. Blocks on files.
     pub fn remove(&self, id: u32) -> Result<(), Error> {
+        if self.is_in_progress(id) {
+            return Err(Error::InProgress(id));
+        }
+
         if let Some(last) = self.current.lock().as_mut()
-            && last.test.run == Some(id)
+            && last.progress.test.run == Some(id)
         {
             last.entered = None;
         }

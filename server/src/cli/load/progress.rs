@@ -33,7 +33,12 @@ impl ProgressFormat {
                     eprint_line(text);
                 }
             }),
-            Self::Auto | Self::Text => Arc::new(|event| eprint_line(&event.to_string())),
+            Self::Auto | Self::Text => Arc::new(|event| {
+                // The phases and notices name the length of each part.
+                if !matches!(event, Event::Remaining(_)) {
+                    eprint_line(&event.to_string());
+                }
+            }),
             Self::Json => Arc::new(|event| print(&to_api(event))),
         }
     }
@@ -47,7 +52,9 @@ impl ProgressFormat {
         let shown = Mutex::new((ProgressLine::new(true), CompactText::default()));
         Arc::new(move |event| {
             let (line, text) = &mut *shown.lock();
-            line.show(&text.after(event));
+            if let Some(text) = text.after(event) {
+                line.show(&text);
+            }
             if let Event::Notice(notice) = event {
                 eprint_line(notice);
             }
@@ -87,9 +94,10 @@ struct CompactText {
 }
 
 impl CompactText {
-    /// Returns the line after an event. An estimate says more than the figures of a second.
-    fn after(&mut self, event: &Event) -> String {
-        match event {
+    /// Returns the line after an event, unless it stays. An estimate says more than the figures of a second.
+    fn after(&mut self, event: &Event) -> Option<String> {
+        Some(match event {
+            Event::Remaining(_) => return None,
             Event::Notice(_) => String::new(),
             Event::Phase(text) => {
                 self.estimate = None;
@@ -111,7 +119,7 @@ impl CompactText {
                     second.errors
                 ),
             },
-        }
+        })
     }
 }
 
@@ -144,6 +152,7 @@ fn to_api(event: &Event) -> LoadProgress {
         Event::Phase(text) => LoadProgress::Phase(text.clone()),
         Event::Notice(text) => LoadProgress::Notice(text.clone()),
         Event::Estimate(estimate) => LoadProgress::Estimate(estimate.clone()),
+        Event::Remaining(time) => LoadProgress::RemainingMs(time.as_millis() as u64),
         Event::Second(second) => LoadProgress::Second(LoadTestSecond {
             label: second.label.clone(),
             is_warmup: second.is_warmup,
@@ -176,9 +185,9 @@ mod tests {
         text.after(&Event::Estimate(estimate("apart", 10)));
         text.after(&Event::Estimate(estimate("apart", 20)));
         text.after(&Event::Estimate(estimate("groups", 20)));
-        assert_eq!(text.after(&second), estimate("apart", 20).to_string());
+        assert_eq!(text.after(&second), Some(estimate("apart", 20).to_string()));
 
         text.after(&Event::Phase("capacities".to_owned()));
-        assert!(text.after(&second).starts_with("round 2: p50"));
+        assert!(text.after(&second).unwrap().starts_with("round 2: p50"));
     }
 }

@@ -103,7 +103,8 @@ async fn follow_ranking(page: &mut Page) {
         })
     };
     let estimates: Vec<Value> = (1..=8).map(estimate).collect();
-    let running = json!({ "state": "running", "started_unix_ms": 1, "estimates": estimates });
+    let running =
+        json!({ "state": "running", "kind": "ranking", "started_unix_ms": 1, "estimates": estimates });
     page.evaluate(&format!("window.shown = {running}")).await;
     page.evaluate(FAKE_TEST).await;
 

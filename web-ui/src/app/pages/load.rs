@@ -9,7 +9,9 @@ mod runs;
 
 use leptos::prelude::*;
 
+use self::progress::LoadStatus;
 use crate::app::components::badges;
+use crate::app::optional::OptionalSignal;
 use crate::app::shell;
 
 /// Returns the page, or the report of a stored run.
@@ -18,8 +20,13 @@ pub fn page(run: Option<u32>) -> AnyView {
         return report::page(run, None);
     }
     shell::set_title("Load");
-    let test = progress::poll();
-    progress::open_report_at_end(test);
+    let status = LoadStatus::poll();
+    let test = status.test;
+    progress::open_report_at_end(test, |_| true);
+
+    // The form shows why it was refused, so that test needs no card.
+    let refused = RwSignal::new(None);
+    let has_card = Memo::new(move |_| test.is_some_and(|test| refused.get() != Some(test.started_unix_ms)));
     view! {
         {badges::page_header(
             "Load",
@@ -27,11 +34,11 @@ pub fn page(run: Option<u32>) -> AnyView {
             (),
         )}
         <div class="load-page">
-            {form::card(test)}
-            {progress::card(test)}
+            {form::card(test, refused)}
+            {move || has_card.get().then(|| progress::card(test))}
         </div>
         {report::of_last_test(test)}
-        {runs::card(test)}
+        {runs::card(status)}
     }
     .into_any()
 }

@@ -15,6 +15,7 @@ mod first_steps;
 mod footer;
 mod history_slider;
 mod links;
+mod measurement;
 mod menu;
 mod placement_change;
 mod placement_toggle;
@@ -132,7 +133,7 @@ fn handlers_page(services: ExternalState) -> AnyView {
             {placement_toggle::buttons(toggle)} {steps.buttons()} {find_bar::bar(view)} {external::import_button()} {app_link(live)}
         </div>
         <div class="map-status">{steps.hint()} {placement_toggle::status(toggle)}</div>
-        <div class="map-dock">{chosen_cut::panel(view)} {placement_change::panel(view)} {traffic::card(live, traffic)}</div>
+        <div class="map-dock">{chosen_cut::panel(view, traffic.test)} {placement_change::panel(view)} {traffic::card(live, traffic)}</div>
         <div class="map-area">
             <div class="map-main">
                 <section class="card map-card">

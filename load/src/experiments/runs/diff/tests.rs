@@ -219,6 +219,19 @@ fn slowdown_is_a_regression_above_the_tolerance() {
             .summary()
             .contains("this run (ended early)")
     );
+    for factor in [0.5, 2.0] {
+        let stopped = Report {
+            interrupted: true,
+            ..run(factor)
+        };
+        let page = compare(&before, &stopped).into_document(stopped, "run 2");
+        assert!(page.title.starts_with("There is no verdict"), "{}", page.title);
+        let text = page.to_markdown();
+        assert!(
+            !text.contains("| improvement") && !text.contains("| regression"),
+            "{text}"
+        );
+    }
     let with = |tolerance| Baseline {
         tolerance,
         ..before.clone()

@@ -23,14 +23,8 @@ const REPORT_CONTENT_SECURITY: &str =
     "default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:; frame-ancestors 'self'";
 const TEXT_MARKDOWN: &str = "text/markdown; charset=utf-8";
 
-pub(super) async fn current(app: AppState) -> Json<LoadTestStatus> {
-    let tests = &app.load_tests;
-    let file = tests.scenario_file();
-    Json(LoadTestStatus {
-        test: tests.current(),
-        has_scenario: file.is_some(),
-        scenario_file: file.map(|file| file.display().to_string()),
-    })
+pub(super) async fn current(app: AppState) -> JsonResult<LoadTestStatus> {
+    read(app, |tests| Ok(tests.status())).await.map(Json)
 }
 
 pub(super) async fn start(
@@ -38,9 +32,9 @@ pub(super) async fn start(
     Extension(visitor): Extension<Visitor>,
     JsonBody(request): JsonBody<LoadTestRequest>,
 ) -> Result<(StatusCode, Json<LoadTest>), ApiError> {
-    let started = app
-        .load_tests
-        .start(&request, visitor.user_name(), app.experiments.count())?;
+    let experiments = app.experiments.count();
+    let start = move |tests: &LoadTests| tests.start(&request, visitor.user_name(), experiments);
+    let started = read(app, start).await?;
     Ok((StatusCode::ACCEPTED, Json(started)))
 }
 

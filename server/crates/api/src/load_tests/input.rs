@@ -1,6 +1,5 @@
 //! Turns a request into the task of a job. It adds the limits of the API to the rules of an experiment.
 
-use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
@@ -75,8 +74,8 @@ fn prediction(request: &LoadTestRequest, options: &mut MoreOptions) -> Result<Pr
     let prediction = Prediction {
         split: request.split.iter().map(ToString::to_string).collect(),
         merge: options.value("merge", String::from_str)?,
-        processes: options.value("processes", NonZeroU16::from_str)?.map(u16::from),
-        seed: options.value("seed", u32::from_str)?,
+        processes: options.value("processes", processes)?,
+        seed: options.value("seed", whole_number)?,
     };
     if prediction.processes.is_some() && (prediction.merge.is_some() || !prediction.split.is_empty()) {
         return Err(invalid!("`processes` excludes `split` and `merge`"));
@@ -100,8 +99,8 @@ fn experiment(
             duration_ns: request.duration_s.map(seconds_as_ns),
             warmup_ns: options.value("warmup", values::time)?.map(nanos),
             arrivals: options.value("arrivals", arrivals)?,
-            users: options.value("users", u32::from_str)?,
-            seed: options.value("seed", u32::from_str)?,
+            users: options.value("users", whole_number)?,
+            seed: options.value("seed", whole_number)?,
         },
         sides: SideChoice {
             named: request.compare.iter().map(side).collect(),
@@ -131,7 +130,7 @@ fn kind(request: &LoadTestRequest, options: &mut MoreOptions) -> Result<Kind, In
         return Ok(Kind::Traffic);
     }
     if request.verify {
-        let visits = options.value("visits", u32::from_str)?.unwrap_or(VISITS);
+        let visits = options.value("visits", whole_number)?.unwrap_or(VISITS);
         return Ok(Kind::Verification { visits });
     }
     if options.flag("find-knee")? {
@@ -171,6 +170,16 @@ fn checks(request: &LoadTestRequest, options: &mut MoreOptions) -> Result<Checks
         baseline,
         tolerance,
     })
+}
+
+fn whole_number(text: &str) -> Result<u32, InvalidInput> {
+    text.parse()
+        .map_err(|_| invalid!("must be a whole number from 0 to {}", u32::MAX))
+}
+
+fn processes(text: &str) -> Result<u16, InvalidInput> {
+    let count = text.parse().ok().filter(|count| *count > 0);
+    count.ok_or_else(|| invalid!("must be a whole number from 1 to {}", u16::MAX))
 }
 
 fn arrivals(name: &str) -> Result<Arrivals, serde_json::Error> {

@@ -2,16 +2,18 @@
 
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cleave_common::api_cpu;
 use cleave_load::experiments::job::{self, Job};
 use cleave_placement::NodeCommand;
-use cleave_protocol::api::load_tests::{LoadFailure, LoadProgress, LoadTest, LoadTestState, SECONDS_MAX};
+use cleave_protocol::api::load_tests::{LoadFailure, LoadProgress, LoadTestState};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+
+use super::progress::Progress;
 
 /// Maximum time for a stopped test to end its lease and write its report.
 const STOP_MAX: Duration = Duration::from_secs(30);
@@ -36,14 +38,14 @@ pub(super) struct Exit {
 
 impl LoadProcess {
     /// Runs the command, and passes each change of its state to `update`.
-    pub(super) async fn run(mut self, stop: CancellationToken, update: impl Fn(&dyn Fn(&mut LoadTest))) {
+    pub(super) async fn run(mut self, stop: CancellationToken, update: impl Fn(&dyn Fn(&mut Progress))) {
         let outcome = match self.pauses_for.take() {
             Some(experiments) => self.run_between(experiments, &stop, &update).await,
             None => Some(self.run_once(stop, &update).await),
         };
 
         let has_report = self.report.is_file();
-        update(&|test| {
+        update(&|Progress { test, .. }| {
             test.has_report = has_report;
             test.error = match &outcome {
                 None => None,
@@ -77,7 +79,7 @@ impl LoadProcess {
         &self,
         mut experiments: watch::Receiver<usize>,
         stop: &CancellationToken,
-        update: &impl Fn(&dyn Fn(&mut LoadTest)),
+        update: &impl Fn(&dyn Fn(&mut Progress)),
     ) -> Option<Result<Exit, String>> {
         loop {
             let idle = stop.run_until_cancelled(experiments.wait_for(|count| *count == 0));
@@ -97,7 +99,7 @@ impl LoadProcess {
     async fn run_once(
         &self,
         stop: CancellationToken,
-        update: &impl Fn(&dyn Fn(&mut LoadTest)),
+        update: &impl Fn(&dyn Fn(&mut Progress)),
     ) -> Result<Exit, String> {
         // JSON has no form for a path that is not UTF-8.
         let job =
@@ -140,7 +142,7 @@ pub(super) async fn follow(
     mut child: Child,
     stop: CancellationToken,
     stop_max: Duration,
-    update: &impl Fn(&dyn Fn(&mut LoadTest)),
+    update: &impl Fn(&dyn Fn(&mut Progress)),
 ) -> Result<Exit, String> {
     let id = child.id();
     let overdue = async {
@@ -164,14 +166,14 @@ fn record_cpu_time(child: &Child) {
 }
 
 /// Reads the progress until the process ends.
-async fn read_to_end(child: &mut Child, update: &impl Fn(&dyn Fn(&mut LoadTest))) -> Result<Exit, String> {
+async fn read_to_end(child: &mut Child, update: &impl Fn(&dyn Fn(&mut Progress))) -> Result<Exit, String> {
     let output = child.stderr.take().ok_or("its output cannot be read")?;
     let mut lines = BufReader::new(output).lines();
     let mut failure = None;
     while let Some(line) = lines.next_line().await.map_err(|error| error.to_string())? {
         match serde_json::from_str::<LoadProgress>(&line) {
             Ok(LoadProgress::Failed(reason)) => failure = Some(reason),
-            Ok(progress) => update(&|test| apply(test, &progress)),
+            Ok(progress) => update(&|known| known.apply(&progress, Instant::now())),
             // The other lines are for people in a terminal.
             Err(_) => {}
         }
@@ -180,28 +182,6 @@ async fn read_to_end(child: &mut Child, update: &impl Fn(&dyn Fn(&mut LoadTest))
     record_cpu_time(child);
     let status = child.wait().await.map_err(|error| error.to_string())?;
     Ok(Exit { status, failure })
-}
-
-pub(super) fn apply(test: &mut LoadTest, progress: &LoadProgress) {
-    match progress {
-        LoadProgress::Phase(phase) => test.phase.clone_from(phase),
-        LoadProgress::Notice(notice) => test.notices.push(notice.clone()),
-        LoadProgress::Second(second) => {
-            if test.seconds.len() == SECONDS_MAX {
-                test.seconds.remove(0);
-            }
-            test.seconds.push(second.clone());
-        }
-        LoadProgress::Estimate(estimate) => {
-            let mut known = test.estimates.iter_mut();
-            match known.find(|known| known.placement == estimate.placement) {
-                Some(known) => known.clone_from(estimate),
-                None => test.estimates.push(estimate.clone()),
-            }
-        }
-        LoadProgress::Stored(run) => test.run = Some(*run),
-        LoadProgress::Failed(_) => {}
-    }
 }
 
 /// Sends the signal of Ctrl-C, which ends the test with a report.

@@ -6,13 +6,13 @@ use std::time::Duration;
 use cleave_load::experiments::job::Task;
 use cleave_protocol::TransportOptions;
 use cleave_protocol::api::load_tests::{
-    ComparedPlacement, LoadEstimate, LoadProgress, LoadTestSecond, MORE_OPTIONS, SECONDS_MAX,
+    ComparedPlacement, LoadEstimate, LoadProgress, LoadTestSecond, LoadTestState, MORE_OPTIONS, SECONDS_MAX,
 };
 use cleave_protocol::api::placement::{Mode, Placement};
 use serde_json::json;
 
 use super::input::task;
-use super::process::{apply, follow};
+use super::process::follow;
 use super::*;
 
 fn side(name: &str, mode: Mode) -> ComparedPlacement {
@@ -180,17 +180,33 @@ fn more_options_name_no_file_and_stay_within_the_limits() {
 
 #[test]
 fn progress_is_bounded() {
-    let mut test = LoadTest::default();
+    let mut progress = Progress::default();
     for requests in 0..=SECONDS_MAX as u64 {
         let second = LoadTestSecond {
             requests,
             ..LoadTestSecond::default()
         };
-        apply(&mut test, &LoadProgress::Second(second));
+        progress.apply(&LoadProgress::Second(second), Instant::now());
     }
-    apply(&mut test, &LoadProgress::Stored(17));
+    progress.apply(&LoadProgress::Stored(17), Instant::now());
+    let test = progress.test;
     assert_eq!((test.seconds.len(), test.seconds[0].requests), (SECONDS_MAX, 1));
     assert_eq!(test.run, Some(17));
+}
+
+#[test]
+fn remaining_time_counts_down_and_is_unknown_when_it_is_over() {
+    let began = Instant::now();
+    let mut progress = Progress::default();
+    assert_eq!(progress.at(began).remaining_s, None);
+
+    progress.apply(&LoadProgress::RemainingMs(30_000), began);
+
+    let after = |ms| progress.at(began + Duration::from_millis(ms)).remaining_s;
+    assert_eq!(
+        [0, 10_500, 29_900, 30_001].map(after),
+        [Some(30), Some(20), Some(1), None]
+    );
 }
 
 #[test]
@@ -200,13 +216,19 @@ fn each_placement_keeps_its_latest_estimate() {
         pairs,
         ..LoadEstimate::default()
     };
-    let mut test = LoadTest::default();
+    let mut progress = Progress::default();
 
     for (placement, pairs) in [("apart", 10), ("groups", 10), ("apart", 20)] {
-        apply(&mut test, &LoadProgress::Estimate(estimate(placement, pairs)));
+        progress.apply(
+            &LoadProgress::Estimate(estimate(placement, pairs)),
+            Instant::now(),
+        );
     }
 
-    assert_eq!(test.estimates, [estimate("apart", 20), estimate("groups", 10)]);
+    assert_eq!(
+        progress.test.estimates,
+        [estimate("apart", 20), estimate("groups", 10)]
+    );
 }
 
 #[tokio::test]
@@ -220,7 +242,7 @@ async fn stopped_test_is_killed_although_it_reports_progress() {
         .spawn()
         .unwrap();
     let stop = CancellationToken::new();
-    let update = |_: &dyn Fn(&mut LoadTest)| stop.cancel();
+    let update = |_: &dyn Fn(&mut Progress)| stop.cancel();
     let followed = follow(child, stop.clone(), Duration::from_millis(100), &update);
     let outcome = tokio::time::timeout(Duration::from_secs(30), followed).await;
     let error = outcome.expect("it does not run forever").unwrap_err();
@@ -236,10 +258,10 @@ async fn entered_scenario_belongs_to_its_user_and_ends_with_its_run() {
     tests.store = Store::new(data);
     fs::write(data.join("7.json"), "").unwrap();
     *tests.current.lock() = Some(Current {
-        test: LoadTest {
+        progress: Progress::new(LoadTest {
             run: Some(7),
             ..LoadTest::default()
-        },
+        }),
         stop: CancellationToken::new(),
         entered: Some(EnteredScenario {
             toml: "secret".to_owned(),
@@ -256,6 +278,13 @@ async fn entered_scenario_belongs_to_its_user_and_ends_with_its_run() {
     assert_eq!(repeated(Some("bob")), None);
     assert_eq!(repeated(None), None);
 
+    // The test would store it again.
+    assert!(matches!(tests.remove(7), Err(Error::InProgress(7))));
+    tests.current.lock().as_mut().unwrap().progress.test.state = LoadTestState::Finished;
+    assert_eq!(tests.status().test.unwrap().run, Some(7));
+
     tests.remove(7).unwrap();
     assert_eq!(repeated(Some("ann")), None);
+    let last = tests.status().test.unwrap();
+    assert_eq!((last.run, last.is_deleted), (None, true));
 }

@@ -1,10 +1,10 @@
 //! Stored load tests, as `cleave load ls --json` lists them, and the comparison of two of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::load_tests::LoadWarning;
+use super::load_tests::{LoadKind, LoadWarning};
 use crate::name::HandlerName;
 
 /// Summary of a stored load test.
@@ -19,6 +19,10 @@ pub struct LoadRun {
     pub damaged: Option<String>,
     /// Name that the user gave it. Several runs can have the same name.
     pub name: Option<String>,
+    pub kind: LoadKind,
+    /// The handlers that each kind of fault has hit on its sides, such as `{"killed": ["ad"]}`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub injected: BTreeMap<String, BTreeSet<HandlerName>>,
     /// End of the run.
     pub ended_unix_ms: u64,
     /// Version of Cleave that measured it.

@@ -1,12 +1,14 @@
 //! `load-tests`: starts `cleave load` against this node's own ingress, and reports its progress.
 
 mod estimate;
+mod kind;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::estimate::LoadEstimate;
+pub use self::kind::LoadKind;
 use super::load_runs::ChosenCut;
 use super::placement::{Mode, Placement};
 use crate::cut::Cut;
@@ -140,6 +142,9 @@ pub struct LoadTestStatus {
     /// Absolute path of that file on the node's machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scenario_file: Option<String>,
+    /// Numbers of the stored runs, the newest first. Absent if their folder cannot be read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stored_runs: Option<Vec<u32>>,
 }
 
 /// A load test that this node started.
@@ -148,6 +153,12 @@ pub struct LoadTestStatus {
 #[serde(default)]
 pub struct LoadTest {
     pub state: LoadTestState,
+    pub kind: LoadKind,
+    /// What is measured, such as `comparison of together and apart`.
+    pub title: String,
+    /// Number of the stored run that it repeats.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repeats: Option<u32>,
     /// The equivalent command. It expects the files of the request in the current folder.
     pub command: String,
     pub started_unix_ms: u64,
@@ -156,6 +167,9 @@ pub struct LoadTest {
     pub is_traffic: bool,
     /// Description of the current phase.
     pub phase: String,
+    /// Estimated seconds until the current part ends. A comparison can end sooner. Absent if that is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remaining_s: Option<u64>,
     /// What the test has announced so far: the requests that it sends, warnings, and a first result.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<String>,
@@ -170,6 +184,9 @@ pub struct LoadTest {
     /// Number of the stored run. A comparison stores its costs before it injects faults, and so before it ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<u32>,
+    /// True if its stored run was deleted. Then `run` is absent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_deleted: bool,
     /// True if `load-tests/report` has its report, until the next test starts.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_report: bool,
@@ -328,6 +345,8 @@ pub enum LoadProgress {
     Second(LoadTestSecond),
     /// What a comparison has found so far.
     Estimate(LoadEstimate),
+    /// Estimated ms until the current part ends.
+    RemainingMs(u64),
     /// Number under which the run is stored.
     Stored(u32),
     /// Why the command ends without a stored run or a report.

@@ -7,49 +7,97 @@ use leptos::task::spawn_local;
 use super::progress::{CurrentTest, is_running, start};
 use crate::app::components::badges;
 use crate::app::components::text_field::{FormError, error_of};
+use crate::app::focus;
 use crate::app::live::{Live, live};
 use crate::app::optional::OptionalSignal;
 use crate::load_form::LoadForm;
+use crate::load_form::refusal::SCENARIO;
 use crate::load_form::subjects::{Field, FieldKind, GROUPS, Subject};
+use crate::load_test;
 
 /// State of the form.
 #[derive(Clone, Copy)]
 struct FormState {
     form: RwSignal<LoadForm>,
     error: FormError,
+    test: CurrentTest,
+    /// True until the node has answered the request to start.
+    is_starting: RwSignal<bool>,
+    /// The test that this form has started, by its start, with the texts that it had then.
+    started: RwSignal<Option<(u64, LoadForm)>>,
 }
 
-pub fn card(test: CurrentTest) -> AnyView {
+impl FormState {
+    fn submit(self, current: &Placement) {
+        if self.is_starting.get_untracked() || self.test.with_untracked(is_running) {
+            return;
+        }
+
+        let form = self.form.get_untracked();
+        let request = match form.request(current) {
+            Ok(request) => request,
+            Err(error) => return self.error.set(Some(error)),
+        };
+        self.error.set(None);
+        self.is_starting.set(true);
+        spawn_local(async move {
+            match start(self.test, &request).await {
+                Ok(started_unix_ms) => _ = self.started.try_set(Some((started_unix_ms, form))),
+                Err(reason) => _ = self.error.try_set(Some(form.refusal(&reason))),
+            }
+            let _ = self.is_starting.try_set(false);
+        });
+    }
+
+    /// Shows the errors that only the load generator finds, such as an unknown handler. `refused` gets the start of such a test.
+    fn follow_refusals(self, refused: RwSignal<Option<u64>>) {
+        let found = Memo::new(move |_| {
+            let (started_unix_ms, form) = self.started.get()?;
+            let error = self.test.and_then(|test| {
+                let is_own = test.started_unix_ms == started_unix_ms && load_test::is_refused(test);
+                Some(form.refusal(test.error.as_ref().filter(|_| is_own)?))
+            })?;
+            (!error.0.is_empty()).then_some((started_unix_ms, error))
+        });
+        Effect::new(move |_| {
+            if let Some((started_unix_ms, error)) = found.get() {
+                refused.set(Some(started_unix_ms));
+                self.error.set(Some(error));
+            }
+        });
+    }
+}
+
+/// Unfolds a field, and gives it the focus.
+fn reveal(name: &str) {
+    let selector = format!(".load-form [name='{name}']");
+    if let Some(folded) = focus::find(&selector).and_then(|field| field.closest("details").ok()?) {
+        // The name is constant and valid, so this cannot fail.
+        let _ = folded.set_attribute("open", "");
+    }
+    focus::focus(&selector);
+}
+
+pub fn card(test: CurrentTest, refused: RwSignal<Option<u64>>) -> AnyView {
     let state = FormState {
         // It outlives the page, because a report opens in its place.
         form: expect_context(),
         error: RwSignal::new(None),
+        test,
+        is_starting: RwSignal::new(false),
+        started: RwSignal::new(None),
     };
+    state.follow_refusals(refused);
+    Effect::new(move |_| {
+        if let Some(name) = state.error.map(|(name, _)| *name) {
+            reveal(name);
+        }
+    });
+
     let live = live();
-    let is_starting = StoredValue::new(false);
     let submit = move |event: leptos::ev::SubmitEvent| {
         event.prevent_default();
-        // The second click of a double click.
-        if is_starting.get_value() {
-            return;
-        }
-
-        let request = state
-            .form
-            .with_untracked(|form| form.request(&current_placement(live)));
-        match request {
-            Ok(request) => {
-                state.error.set(None);
-                is_starting.set_value(true);
-                spawn_local(async move {
-                    if let Err(error) = start(test, &request).await {
-                        let _ = state.error.try_set(Some(("", error)));
-                    }
-                    let _ = is_starting.try_set_value(false);
-                });
-            }
-            Err(error) => state.error.set(Some(error)),
-        }
+        state.submit(&current_placement(live));
     };
     let subject = Memo::new(move |_| state.form.with(|form| Subject::find(&form.subject)));
     let option = |one: &Subject| {
@@ -66,18 +114,6 @@ pub fn card(test: CurrentTest) -> AnyView {
             .update(|form| form.subject = event_target_value(&event));
     };
     let fields = move |fields: &'static [Field]| fields.iter().map(|one| field(state, one)).collect_view();
-    // An error must not be folded away.
-    let more = NodeRef::<leptos::html::Details>::new();
-    Effect::new(move |_| {
-        let invalid = state.error.map(|(name, _)| *name);
-        let mut folded = subject.get_untracked().more.iter();
-        if let Some(more) = more
-            .get()
-            .filter(|_| folded.any(|field| Some(field.name) == invalid))
-        {
-            more.set_open(true);
-        }
-    });
     view! {
         <section class="card" aria-label="New load test">
             <h2>"New load test"</h2>
@@ -87,11 +123,11 @@ pub fn card(test: CurrentTest) -> AnyView {
                     <select name="subject" on:change=choose>{subjects}</select>
                 </label>
                 {move || fields(subject.get().fields)}
-                <details class="load-wide" node_ref=more hidden=move || subject.get().more.is_empty()>
+                <details class="load-wide" hidden=move || subject.get().more.is_empty()>
                     <summary>"More options"</summary>
                     <div class="load-form">{move || fields(subject.get().more)}</div>
                 </details>
-                {scenario(state.form, subject)}
+                {scenario(state, subject)}
                 <p class="buttons load-wide">
                     <button class="btn go" type="submit" data-action="start-load" disabled=move || test.with(is_running)>"Start"</button>
                     {error_of(state.error, "")}
@@ -103,7 +139,7 @@ pub fn card(test: CurrentTest) -> AnyView {
     .into_any()
 }
 
-fn field(FormState { form, error }: FormState, field: &'static Field) -> AnyView {
+fn field(FormState { form, error, .. }: FormState, field: &'static Field) -> AnyView {
     let Field { name, label, kind } = *field;
     let text = form.with_untracked(|form| form.texts.get(name).cloned().unwrap_or_default());
     let set = move |text: String| form.update(|form| drop(form.texts.insert(name, text)));
@@ -117,7 +153,7 @@ fn field(FormState { form, error }: FormState, field: &'static Field) -> AnyView
         FieldKind::Optional(hint) | FieldKind::Required(hint) | FieldKind::Preset(hint) => view! {
             <label>
                 <span>{label}</span>
-                <input name=name placeholder=hint autocomplete="off" prop:value=text on:input=move |event| set(event_target_value(&event)) />
+                <input name=name placeholder=hint autocomplete="off" aria-invalid=move || error.is_some_and(|(field, _)| *field == name).to_string() prop:value=text on:input=move |event| set(event_target_value(&event)) />
                 {error_of(error, name)}
             </label>
         }
@@ -125,7 +161,7 @@ fn field(FormState { form, error }: FormState, field: &'static Field) -> AnyView
     }
 }
 
-fn scenario(form: RwSignal<LoadForm>, subject: Memo<&'static Subject>) -> AnyView {
+fn scenario(FormState { form, error, .. }: FormState, subject: Memo<&'static Subject>) -> AnyView {
     let text = form.with_untracked(|form| form.scenario.clone());
     let is_open = !text.is_empty();
     view! {
@@ -136,7 +172,7 @@ fn scenario(form: RwSignal<LoadForm>, subject: Memo<&'static Subject>) -> AnyVie
                 ", or else GET requests that this node has served. "<code>"cleave load scenario"</code>" writes one from a recording of a browser."
             </p>
             <textarea
-                name="scenario"
+                name=SCENARIO
                 rows="8"
                 prop:value=text
                 spellcheck="false"
@@ -144,6 +180,7 @@ fn scenario(form: RwSignal<LoadForm>, subject: Memo<&'static Subject>) -> AnyVie
                 placeholder="[[operations]]\nname = \"home page\"\nsteps = [{ method = \"GET\", path = \"/\", status = 200 }]"
                 on:input=move |event| form.update(|form| form.scenario = event_target_value(&event))
             ></textarea>
+            <p class="traffic-error">{error_of(error, SCENARIO)}</p>
         </details>
     }
     .into_any()

@@ -11,13 +11,15 @@ use super::estimates;
 use crate::app::api;
 use crate::app::components::activity::chart;
 use crate::app::components::prose;
-use crate::app::live::fetch_on_connect;
+use crate::app::focus::focus;
+use crate::app::live::{fetch_on_connect, live};
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
 use crate::app::waiting::sleep;
 use crate::app::while_shown;
-use crate::format;
+use crate::headlines::sentence_case;
 use crate::route::Route;
+use crate::{format, load_test};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const END_POLL_MS: u64 = 200;
@@ -25,42 +27,80 @@ const END_POLL_MS: u64 = 200;
 /// The running or last test of this node.
 pub type CurrentTest = RwSignal<Option<LoadTest>>;
 
-/// Follows the test while the view exists.
-pub fn poll() -> CurrentTest {
-    poll_with_scenario(RwSignal::new(None))
+/// What the node says about its load tests, wherever they were started or deleted.
+#[derive(Clone, Copy)]
+pub struct LoadStatus {
+    pub test: CurrentTest,
+    /// True if the project has a scenario file. `None` until that is known.
+    pub has_scenario: RwSignal<Option<bool>>,
+    /// Numbers of the stored runs. `None` until they are known.
+    pub stored_runs: RwSignal<Option<Vec<u32>>>,
+    is_reading: StoredValue<bool>,
 }
 
-/// Also follows whether the node has a scenario, which the same response says.
-pub fn poll_with_scenario(has_scenario: RwSignal<Option<bool>>) -> CurrentTest {
-    let test: CurrentTest = RwSignal::new(None);
-    let read = move || {
-        spawn_local(async move {
-            // Without an answer, the previous state stays.
-            if let Ok(status) = api::fetch(&endpoints::LOAD_TEST).await {
-                let _ = has_scenario.try_set(Some(status.has_scenario));
-                let _ = test.try_set(status.test);
+impl LoadStatus {
+    /// Follows the node while the view exists.
+    pub fn poll() -> Self {
+        let status = Self {
+            test: RwSignal::new(None),
+            has_scenario: RwSignal::new(None),
+            stored_runs: RwSignal::new(None),
+            is_reading: StoredValue::new(false),
+        };
+        fetch_on_connect(move || status.read());
+
+        let live = live();
+        while_shown::repeat(POLL_INTERVAL, move || {
+            if live.disconnected_since.get_untracked().is_none() {
+                status.read();
             }
         });
-    };
-    fetch_on_connect(read);
-    let tick = move || {
-        if test.with_untracked(is_running) {
-            read();
+        status
+    }
+
+    /// There is one request at a time, so that the responses keep their order.
+    fn read(self) {
+        if self.is_reading.get_value() {
+            return;
         }
-    };
-    while_shown::repeat(POLL_INTERVAL, tick);
-    test
+
+        self.is_reading.set_value(true);
+        let known = move || {
+            self.test
+                .try_with_untracked(|test| Some(test.as_ref()?.started_unix_ms))
+        };
+        let before = known();
+        spawn_local(async move {
+            let response = api::fetch(&endpoints::LOAD_TEST).await;
+            let _ = self.is_reading.try_set_value(false);
+            // Without an answer, the previous state stays. So does a test that this page has started meanwhile.
+            if let Some(status) = response.ok().filter(|_| known() == before) {
+                set_if_changed(self.has_scenario, Some(status.has_scenario));
+                set_if_changed(self.stored_runs, status.stored_runs);
+                set_if_changed(self.test, status.test);
+            }
+        });
+    }
 }
 
-/// Opens the report of a run when the user has watched its test store it.
-pub fn open_report_at_end(test: CurrentTest) {
+fn set_if_changed<T: PartialEq + Send + Sync + 'static>(signal: RwSignal<T>, value: T) {
+    if signal.try_with_untracked(|known| *known != value) == Some(true) {
+        signal.set(value);
+    }
+}
+
+/// Opens the report of a test when the user has watched it store its run. `is_watched` says whether the page shows it.
+pub fn open_report_at_end(test: CurrentTest, is_watched: impl Fn(&LoadTest) -> bool + 'static) {
     let navigation = navigation();
-    Effect::new(move |was_waiting: Option<bool>| {
-        let run = test.and_then(|test| test.run);
-        if run.is_some() && was_waiting == Some(true) {
-            navigation.go(&Route::Load(run));
+    Effect::new(move |awaited: Option<Option<u64>>| {
+        let test = test.get().filter(&is_watched)?;
+        let report = load_test::report(&test);
+        if let Some(report) = &report
+            && awaited == Some(Some(test.started_unix_ms))
+        {
+            navigation.go(report);
         }
-        run.is_none() && test.with(is_running)
+        (report.is_none() && load_test::is_measuring(&test)).then_some(test.started_unix_ms)
     });
 }
 
@@ -74,7 +114,7 @@ pub fn is_running(test: &Option<LoadTest>) -> bool {
         .is_some_and(|test| test.state == LoadTestState::Running)
 }
 
-/// Starts a test. Returns its [`LoadTest::started_unix_ms`], or the message of a refused request.
+/// Starts a test. Returns its [`LoadTest::started_unix_ms`], or the reason of a refusal.
 pub async fn start(test: CurrentTest, request: &LoadTestRequest) -> Result<u64, String> {
     match api::send(&endpoints::START_LOAD_TEST, request).await {
         Ok(started) => {
@@ -87,7 +127,7 @@ pub async fn start(test: CurrentTest, request: &LoadTestRequest) -> Result<u64, 
             if let Ok(status) = api::fetch(&endpoints::LOAD_TEST).await {
                 let _ = test.try_set(status.test);
             }
-            Err(api::problem_text(problem))
+            Err(problem.detail)
         }
     }
 }
@@ -116,26 +156,40 @@ pub fn stop() {
     });
 }
 
-/// Returns the button that ends the running test.
-pub fn stop_button() -> AnyView {
-    view! { <button class="btn small" data-action="stop-load" on:click=|_| stop()>"Stop"</button> }.into_any()
+/// Returns the button that ends the running test. It ends with the test, so it passes the focus to its `container`.
+pub fn stop_button(container: &'static str) -> AnyView {
+    let press = move |_| {
+        focus(container);
+        stop();
+    };
+    view! { <button class="btn small" data-action="stop-load" on:click=press>"Stop"</button> }.into_any()
 }
 
 /// Returns the card with the progress or the result, or nothing if no test was started.
 pub fn card(test: CurrentTest) -> AnyView {
-    let shown = Memo::new(move |_| test.map(|test| test.state));
-    let is_stopped = Memo::new(move |_| test.is_some_and(|test| test.is_stopped && !test.is_traffic));
-    let ending = Memo::new(move |_| test.map(|test| (test.run, has_only_page(test), failure(test))));
+    let state = Memo::new(move |_| test.map(|test| test.state));
+    let is_running = Memo::new(move |_| test.with(is_running));
+    let ending = Memo::new(move |_| {
+        test.map(|test| {
+            (
+                load_test::report(test),
+                has_only_page(test),
+                load_test::failure(test),
+            )
+        })
+    });
+    let title = move || test.and_then(|test| (!test.is_traffic).then(|| sentence_case(&test.title)));
+
+    let exists = Memo::new(move |_| test.is_some());
     (move || {
-        let state = shown.get()?;
-        let stop_button = (state == LoadTestState::Running).then(stop_button);
-        Some(view! {
-            <section class="card" aria-label="Current load test" data-load=format!("{state:?}").to_lowercase()>
-                <div class="card-head"><h2>{move || heading(state, is_stopped.get())}</h2>{stop_button}</div>
+        exists.get().then(|| view! {
+            <section class="card load-current" tabindex="-1" aria-label="Current load test" data-load=move || state.map(|state| format!("{state:?}").to_lowercase())>
+                <div class="card-head"><h2>{move || test.map(load_test::heading)}</h2>{move || is_running.get().then(|| stop_button(".load-current"))}</div>
+                <p class="small load-notice" data-load-title="">{title}</p>
                 {move || ending.get().map(outcome)}
                 {notices(test)}
                 {estimates::list(test)}
-                <p class="soft small" role="status">{move || test.map(phase)}</p>
+                {phase(test)}
                 <div class="activity-charts">{move || test.map(|test| charts(&test.seconds))}</div>
             </section>
         })
@@ -143,52 +197,24 @@ pub fn card(test: CurrentTest) -> AnyView {
     .into_any()
 }
 
+/// Returns what the test does, and for how long. Screen readers are spared the countdown.
+pub fn phase(test: CurrentTest) -> AnyView {
+    let text = Memo::new(move |_| test.map(load_test::phase));
+    view! {
+        <p class="soft small load-phase">
+            <span role="status">{move || text.get()}</span>
+            <span data-remaining="" aria-live="off">{move || test.and_then(load_test::remaining_time)}</span>
+        </p>
+    }
+    .into_any()
+}
+
 /// Returns what a running measurement has announced: its requests, warnings, and a first answer.
 pub fn notices(test: CurrentTest) -> AnyView {
-    let notices = Memo::new(move |_| {
-        test.and_then(|test| {
-            (test.state == LoadTestState::Running && !test.is_traffic).then(|| test.notices.clone())
-        })
-    });
+    let notices =
+        Memo::new(move |_| test.and_then(|test| load_test::is_measuring(test).then(|| test.notices.clone())));
     let paragraph = |text: String| view! { <p class="small load-notice">{prose::with_code(&text)}</p> };
     (move || notices.get().into_iter().flatten().map(paragraph).collect_view()).into_any()
-}
-
-/// Returns the error of a test, unless it only says that the user has stopped it.
-fn failure(test: &LoadTest) -> Option<String> {
-    test.error
-        .clone()
-        .filter(|_| !test.is_stopped || test.run.is_some())
-}
-
-fn heading(state: LoadTestState, is_stopped: bool) -> &'static str {
-    match state {
-        LoadTestState::Running if is_stopped => "Stopping …",
-        LoadTestState::Finished if is_stopped => "Stopped early",
-        LoadTestState::Failed if is_stopped => "Stopped without a result",
-        LoadTestState::Running => "Running",
-        LoadTestState::Finished => "Last test",
-        LoadTestState::Failed => "The test failed",
-    }
-}
-
-/// Describes what the test does, or how to repeat it.
-pub fn phase(test: &LoadTest) -> String {
-    let label = test.seconds.last().map(|second| {
-        let warmup = if second.is_warmup { ", warm-up" } else { "" };
-        format!("{}{warmup}", second.label)
-    });
-    match (test.state, label) {
-        _ if test.is_traffic => "Traffic from the map, without a report.".to_owned(),
-        (LoadTestState::Running, _) if test.is_stopped => "Waiting for the last responses …".to_owned(),
-        (LoadTestState::Running, Some(label)) if !label.is_empty() => label,
-        (LoadTestState::Running, _) if test.phase.is_empty() => "Starting …".to_owned(),
-        (LoadTestState::Running, _) => test.phase.clone(),
-        _ => match test.run {
-            Some(run) => format!("Repeat it in a terminal: cleave load repeat {run}"),
-            None => String::new(),
-        },
-    }
 }
 
 fn charts(seconds: &[LoadTestSecond]) -> AnyView {
@@ -206,10 +232,10 @@ fn charts(seconds: &[LoadTestSecond]) -> AnyView {
 }
 
 /// Returns the error, or the link to the report.
-fn outcome((run, has_report, error): (Option<u32>, bool, Option<String>)) -> AnyView {
-    let result = run.map(|run| {
+fn outcome((report, has_report, error): (Option<Route>, bool, Option<String>)) -> AnyView {
+    let result = report.map(|report| {
         view! {
-            <p class="buttons"><a class="btn" data-action="open-report" href=Route::Load(Some(run)).path()>"Open the report"</a></p>
+            <p class="buttons"><a class="btn" data-action="open-report" href=report.path()>"Open the report"</a></p>
         }
     });
     let error = error.map(

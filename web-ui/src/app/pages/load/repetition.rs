@@ -2,15 +2,18 @@
 
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::load_runs::LoadRun;
-use cleave_protocol::api::load_tests::LoadTestRequest;
+use cleave_protocol::api::load_tests::{LoadTest, LoadTestRequest};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use super::progress::{self, CurrentTest};
 use crate::app::api;
+use crate::app::components::prose;
+use crate::app::focus::focus;
 use crate::app::live::live;
-use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
+use crate::headlines::sentence;
+use crate::load_test;
 use crate::route::Route;
 
 /// True from the user's request until the repetition has started. The dialog of a deployment can ask for one too.
@@ -39,53 +42,49 @@ impl MeasureAgain {
         .into_any()
     }
 
-    /// Serves the requests while the report of `run` is open. Returns the progress of a repetition, or its error.
+    /// Serves the requests while the report of `run` is open. Returns the progress of its repetition, or its result.
     pub(super) fn follow(self, run: u32, test: CurrentTest) -> AnyView {
-        let started = RwSignal::new(None);
-        let is_ranking = StoredValue::new(false);
+        let refusal = RwSignal::new(None);
         let is_requested = Memo::new(move |_| self.0.get());
         Effect::new(move |_| {
             if is_requested.get() {
                 spawn_local(async move {
-                    progress::end_if(|test| test.is_traffic || test.run == Some(run)).await;
-                    // If the runs cannot be read, the repetition fails too and names the reason.
-                    let stored = stored_run(run).await.unwrap_or_default();
-                    let _ = is_ranking.try_set_value(stored.verdict.is_some());
-                    let request = LoadTestRequest {
-                        repeat: Some(run),
-                        name: stored.name,
-                        ..LoadTestRequest::default()
-                    };
-                    let _ = started.try_set(Some(progress::start(test, &request).await));
+                    let started = repeat(run, test).await;
+                    let _ = refusal.try_set(started.err().map(|reason| sentence(&reason)));
                     self.0.set(false);
+                    request_animation_frame(|| _ = focus(".load-current"));
                 });
             }
         });
 
-        let is_own =
-            Memo::new(move |_| test.is_some_and(|test| started.get() == Some(Ok(test.started_unix_ms))));
-        let navigation = navigation();
-        Effect::new(move |_| {
-            if let Some(later) = test.and_then(|test| test.run).filter(|_| is_own.get()) {
-                // Two rankings can have other cuts, so they have no difference.
-                navigation.go(&if is_ranking.get_value() {
-                    Route::Load(Some(later))
-                } else {
-                    Route::LoadDiff {
-                        run: later,
-                        baseline: run,
-                    }
-                });
-            }
+        let is_own = move |test: &LoadTest| test.repeats == Some(run) && !test.is_deleted;
+        progress::open_report_at_end(test, is_own);
+        let has_card = Memo::new(move |_| test.is_some_and(|test| is_own(test) && test.run.is_none()));
+        let later = Memo::new(move |_| {
+            test.and_then(|test| test.run.filter(|_| is_own(test)).zip(load_test::report(test)))
         });
-
-        let refusal = move || started.get().and_then(Result::err);
+        let link = |(later, report): (u32, Route)| {
+            view! { <p class="small load-cut">"Measured again as "<a href=report.path()>{format!("run {later}")}</a>"."</p> }
+        };
         view! {
-            {move || refusal().map(|text| view! { <p class="bad small" role="alert">{text}</p> })}
-            {move || is_own.get().then(|| progress::card(test))}
+            {prose::alert(refusal)}
+            {move || has_card.get().then(|| progress::card(test))}
+            {move || later.get().map(link)}
         }
         .into_any()
     }
+}
+
+/// Starts the experiment of a run again. The run has everything for that, but a name is not inherited.
+async fn repeat(run: u32, test: CurrentTest) -> Result<u64, String> {
+    progress::end_if(|test| test.is_traffic || test.run == Some(run)).await;
+    // If the runs cannot be read, the repetition fails too and names the reason.
+    let request = LoadTestRequest {
+        repeat: Some(run),
+        name: stored_run(run).await.and_then(|stored| stored.name),
+        ..LoadTestRequest::default()
+    };
+    progress::start(test, &request).await
 }
 
 /// Returns the entry of a run in the list of all, if that can be read.

@@ -4,126 +4,216 @@ use std::collections::BTreeMap;
 
 use cleave_protocol::TraceId;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::load_runs::{ChosenCut, LoadReportQuery};
+use cleave_protocol::api::load_runs::{ChosenCut, LoadReportQuery, LoadRun};
 use cleave_protocol::api::load_tests::LoadSummary;
 use cleave_protocol::api::problem::Problem;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
-use super::progress::{self, CurrentTest};
+use super::progress::{self, CurrentTest, LoadStatus};
 use super::repetition::{MeasureAgain, stored_run};
 use crate::app::components::report_frame::report_frame;
-use crate::app::components::{async_state, badges, confirm};
+use crate::app::components::{async_state, badges, confirm, prose};
 use crate::app::live::{FetchState, fetch_on_connect, follow, store_result};
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
 use crate::app::pages::map::LastChange;
+use crate::app::version::Version;
 use crate::app::{api, shell};
 use crate::first_steps::Question;
 use crate::load_form::LoadForm;
+use crate::load_test;
 use crate::map::cut;
 use crate::route::{MapUrl, Route};
 
+const NOT_FOUND: u16 = 404;
+
+/// A stored run, as far as the node has described it.
+#[derive(Clone, Copy)]
+struct ShownRun {
+    id: u32,
+    baseline: Option<u32>,
+    test: CurrentTest,
+    /// True while its test still measures what the split brings.
+    is_incomplete: Memo<bool>,
+    /// The frame would show an error as JSON. The summary fails for the same reasons as the report, so it comes first.
+    summary: RwSignal<FetchState<LoadSummary>>,
+    /// Its entry in the list.
+    stored: RwSignal<Option<LoadRun>>,
+    version: Version,
+}
+
+impl ShownRun {
+    /// Reads the run again when its test ends, and when it or the baseline is deleted.
+    fn follow(id: u32, baseline: Option<u32>) -> Self {
+        let LoadStatus {
+            test, stored_runs, ..
+        } = LoadStatus::poll();
+        let run = Self {
+            id,
+            baseline,
+            test,
+            is_incomplete: Memo::new(move |_| {
+                test.is_some_and(|test| load_test::is_measuring(test) && test.run == Some(id))
+            }),
+            summary: RwSignal::new(FetchState::Loading),
+            stored: RwSignal::new(None),
+            version: Version::default(),
+        };
+        let is_gone = Memo::new(move |_| {
+            stored_runs.is_some_and(|stored| baseline.into_iter().chain([id]).any(|id| !stored.contains(&id)))
+        });
+
+        fetch_on_connect(move || {
+            // A ranking can choose its cut after it was first stored.
+            follow(run.is_incomplete);
+            follow(is_gone);
+            run.read();
+        });
+        run
+    }
+
+    fn read(self) {
+        let version = self.version.advance();
+        spawn_local(async move {
+            let outcome = fetch_summary(self.id, self.baseline).await;
+            if !self.version.is_current(version) {
+                return;
+            }
+            match outcome {
+                Err(problem) if problem.status == NOT_FOUND => self.summary.set(FetchState::Failed(problem)),
+                outcome => store_result(self.summary, outcome),
+            }
+
+            let stored = stored_run(self.id).await;
+            if self.version.is_current(version) {
+                self.stored.set(stored);
+            }
+        });
+    }
+
+    fn is_ranking(self) -> bool {
+        self.stored.is_some_and(|stored| stored.verdict.is_some())
+    }
+
+    /// Returns true if the run or its baseline does not exist.
+    fn is_missing(self) -> bool {
+        (self.summary)
+            .with(|summary| matches!(summary, FetchState::Failed(problem) if problem.status == NOT_FOUND))
+    }
+
+    fn source(self) -> String {
+        let query = LoadReportQuery {
+            baseline: self.baseline,
+        };
+        endpoints::LOAD_RUN_REPORT
+            .at(self.id)
+            .query(&query)
+            .url()
+            .to_owned()
+    }
+
+    fn actions(self, again: MeasureAgain) -> AnyView {
+        let Self { id, baseline, .. } = self;
+        let markdown = endpoints::LOAD_RUN_MARKDOWN
+            .at(id)
+            .query(&LoadReportQuery { baseline });
+        let earlier = baseline.map(|run| view! { <a class="btn small" href=Route::Load(Some(run)).path()>{format!("Run {run}")}</a> });
+        view! {
+            {again.button(id, self.test)}
+            {earlier}
+            <a class="btn small" data-action="save-html" href=self.source() download=format!("load-test-{id}.html")>"Save as HTML"</a>
+            <a class="btn small" data-action="save-markdown" href=markdown.url().to_owned() download=format!("load-test-{id}.md")>"Markdown"</a>
+            <a class="btn small" href=endpoints::LOAD_RUN.at(id).url().to_owned() download=format!("load-test-{id}.json")>"JSON"</a>
+            {move || (!self.is_incomplete.get()).then(|| self.delete_button())}
+        }
+        .into_any()
+    }
+
+    fn delete_button(self) -> AnyView {
+        let navigation = navigation();
+        confirm::button(
+            "Delete",
+            "delete-run",
+            move || {
+                self.stored
+                    .with_untracked(|stored| load_test::deletion(self.id, stored.as_ref()))
+            },
+            move |error| {
+                api::submit(endpoints::DELETE_LOAD_RUN.at(self.id), (), error, move |_| {
+                    navigation.go(&Route::Load(None))
+                });
+            },
+        )
+    }
+}
+
 /// Returns the page of a run. With a `baseline`, it begins with what has changed since that run.
-pub fn page(run: u32, baseline: Option<u32>) -> AnyView {
+pub fn page(id: u32, baseline: Option<u32>) -> AnyView {
     let title = match baseline {
-        Some(baseline) => format!("Run {run} compared with run {baseline}"),
-        None => format!("Load test {run}"),
+        Some(baseline) => format!("Run {id} compared with run {baseline}"),
+        None => format!("Load test {id}"),
     };
     shell::set_title(&title);
-    let go = navigation();
-    let source = endpoints::LOAD_RUN_REPORT
-        .at(run)
-        .query(&LoadReportQuery { baseline })
-        .url()
-        .to_owned();
-    let markdown = endpoints::LOAD_RUN_MARKDOWN
-        .at(run)
-        .query(&LoadReportQuery { baseline });
-    let test = progress::poll();
-    let is_incomplete =
-        Memo::new(move |_| test.with(progress::is_running) && test.and_then(|test| test.run) == Some(run));
+    let run = ShownRun::follow(id, baseline);
+    let ShownRun {
+        test,
+        is_incomplete,
+        summary,
+        ..
+    } = run;
+    let exists = Memo::new(move |_| !run.is_missing());
+    let is_ranking = Memo::new(move |_| run.is_ranking());
 
-    // The frame would show an error as JSON. These requests fail for the same reasons as the report, so they come first.
-    let checked: RwSignal<FetchState<()>> = RwSignal::new(FetchState::Loading);
-    let summary = RwSignal::new(LoadSummary::default());
-    let read = move || {
-        spawn_local(async move {
-            let outcome = fetch_summary(run, baseline).await;
-            store_result(checked, outcome.map(|fetched| _ = summary.try_set(fetched)));
-        });
-    };
-    fetch_on_connect(move || {
-        // A ranking can choose its cut after it was first stored.
-        follow(is_incomplete);
-        read();
-    });
-
-    let remove = confirm::button(
-        "Delete",
-        "delete-run",
-        || "The report is deleted.".to_owned(),
-        move |error| {
-            api::submit(endpoints::DELETE_LOAD_RUN.at(run), (), error, move |_| {
-                go.go(&Route::Load(None))
-            });
-        },
-    );
-    let error = move || test.and_then(|test| test.error.clone().filter(|_| test.run == Some(run)));
-    let page = source.clone();
-    let frame = move || {
-        // The stored run gets its second part at the end of the test.
-        is_incomplete.track();
-        report_frame(format!("Report of load test {run}"), page.clone())
-    };
-
-    let is_ranking = is_ranking(run);
     let again: MeasureAgain = expect_context();
     let command = move || {
-        let check = if is_ranking.get() { String::new() } else { format!(" --baseline {run}") };
-        format!("cleave load repeat {run}{check}")
+        let check = if is_ranking.get() { String::new() } else { format!(" --baseline {id}") };
+        format!("cleave load repeat {id}{check}")
     };
-    let hint = view! { "Drop a new version here to measure it. In a terminal: " <code>{command}</code> };
-    let earlier = baseline.map(
-        |run| view! { <a class="btn small" href=Route::Load(Some(run)).path()>{format!("Run {run}")}</a> },
-    );
+    let hint = view! {
+        <span hidden=move || !exists.get()>
+            {move || run.stored.and_then(describe)} "Drop a new version here to measure it. In a terminal: " <code>{command}</code>
+        </span>
+    };
     let actions = view! {
         <div class="buttons load-actions">
-            {again.button(run, test)}
-            {earlier}
+            {move || exists.get().then(|| run.actions(again))}
             <a class="btn small" href="/load">"All runs"</a>
-            <a class="btn small" data-action="save-html" href=source download=format!("load-test-{run}.html")>"Save as HTML"</a>
-            <a class="btn small" data-action="save-markdown" href=markdown.url().to_owned() download=format!("load-test-{run}.md")>"Markdown"</a>
-            <a class="btn small" href=endpoints::LOAD_RUN.at(run).url().to_owned() download=format!("load-test-{run}.json")>"JSON"</a>
-            {remove}
         </div>
+    };
+
+    let error = move || test.and_then(|test| load_test::failure(test).filter(|_| test.run == Some(id)));
+    let frame = move || {
+        // The stored run gets its second part at the end of the test.
+        follow(is_incomplete);
+        report_frame(format!("Report of load test {id}"), run.source())
     };
     view! {
         {badges::page_header(title, hint, actions)}
-        {again.follow(run, test)}
+        {again.follow(id, test)}
         {move || is_incomplete.get().then(|| benefits_follow(test))}
-        {move || error().map(|error| view! { <p class="bad small" role="alert">{error}</p> })}
-        {move || is_ranking.get().then(|| ranking_links(run, summary))}
-        {move || summary.with(|summary| trace_links(summary.error_traces.clone()))}
-        {async_state::single(checked, read, move || frame.clone().into_any())}
+        {move || error().map(|error| view! { <p class="bad small" role="alert">{prose::with_code(&error)}</p> })}
+        {move || (is_ranking.get() && exists.get()).then(|| ranking_links(id, summary))}
+        {move || summary.map(|summary| trace_links(summary.error_traces.clone()))}
+        {async_state::single(summary, move || run.read(), move || frame.into_any())}
     }
     .into_any()
 }
 
-/// Becomes true if the stored run is a ranking.
-fn is_ranking(run: u32) -> RwSignal<bool> {
-    let is_ranking = RwSignal::new(false);
-    fetch_on_connect(move || {
-        spawn_local(async move {
-            if stored_run(run)
-                .await
-                .is_some_and(|stored| stored.verdict.is_some())
-            {
-                let _ = is_ranking.try_set(true);
-            }
-        });
-    });
-    is_ranking
+/// Returns the kind and the name of a run, and whether it was stopped.
+fn describe(run: &LoadRun) -> Option<AnyView> {
+    let name = run
+        .name
+        .as_ref()
+        .map(|name| format!("“{name}”: "))
+        .unwrap_or_default();
+    let stopped = run
+        .interrupted
+        .then(|| view! { <b data-stopped="">"Stopped. "</b> });
+    let text = format!("{name}{}. ", load_test::kind(run));
+    run.damaged
+        .is_none()
+        .then(|| view! { {stopped}{text} }.into_any())
 }
 
 /// Returns the summary of a run, unless it cannot be compared with the baseline.
@@ -135,7 +225,7 @@ async fn fetch_summary(run: u32, baseline: Option<u32>) -> Result<LoadSummary, P
 }
 
 /// Links a ranking to the map, where its cut can be applied, and to the form that names a rate for its sizes.
-fn ranking_links(run: u32, summary: RwSignal<LoadSummary>) -> AnyView {
+fn ranking_links(run: u32, summary: RwSignal<FetchState<LoadSummary>>) -> AnyView {
     let map_link = move |chosen: &ChosenCut| {
         let map = Route::Map(MapUrl {
             cut_of_run: Some(run),
@@ -160,7 +250,7 @@ fn ranking_links(run: u32, summary: RwSignal<LoadSummary>) -> AnyView {
     };
     view! {
         <p class="buttons load-cut">
-            {move || summary.with(|summary| summary.cut.as_ref().map(map_link))}
+            {move || summary.and_then(|summary| summary.cut.as_ref().map(map_link))}
             <a class="btn small" data-action="name-rate" href="/load" on:click=prepare>"Size for a rate"</a>
         </p>
     }
@@ -170,9 +260,9 @@ fn ranking_links(run: u32, summary: RwSignal<LoadSummary>) -> AnyView {
 fn benefits_follow(test: CurrentTest) -> AnyView {
     view! {
         <section class="card" aria-label="Current load test" data-benefits="">
-            <div class="card-head"><h2>"What the split brings follows"</h2>{progress::stop_button()}</div>
+            <div class="card-head"><h2>"What the split brings follows"</h2>{progress::stop_button("#main")}</div>
             <p class="small">"The costs below are complete. Handlers of the compared sides are now killed, slowed down and kept busy. Other requests do not reach them. A deployment ends this part."</p>
-            <p class="soft small" role="status">{move || test.map(progress::phase)}</p>
+            {progress::phase(test)}
         </section>
     }
     .into_any()

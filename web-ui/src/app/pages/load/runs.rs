@@ -6,14 +6,14 @@ use cleave_protocol::api::load_runs::{LoadRun, LoadRunPlacement};
 use cleave_protocol::api::load_tests::LoadWarning;
 use leptos::prelude::*;
 
-use super::progress::CurrentTest;
+use super::progress::LoadStatus;
 use crate::app::components::table::{Column, table};
 use crate::app::components::{async_state, prose};
 use crate::app::live::{FetchState, fetch_items_into, follow, live};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::shell;
-use crate::format;
 use crate::route::Route;
+use crate::{format, load_test};
 
 const COLUMNS: [Column<'static>; 10] = [
     Column::new(
@@ -23,9 +23,9 @@ const COLUMNS: [Column<'static>; 10] = [
     ),
     Column::new("run", "num", "The number of the run. It links to the report."),
     Column::new(
-        "scenario",
+        "experiment",
         "",
-        "The scenario that defined the requests, with the name of the run and its warnings.",
+        "What was measured, and which faults were injected. The name of the run, its scenario and its warnings follow.",
     ),
     Column::new(
         "placement",
@@ -34,7 +34,7 @@ const COLUMNS: [Column<'static>; 10] = [
     ),
     Column::new(
         "rate",
-        "num",
+        "num wide",
         "Requests per second that the load generator was set to send.",
     ),
     Column::new("p50", "num", "Median latency of the requests."),
@@ -51,7 +51,7 @@ const COLUMNS: [Column<'static>; 10] = [
     Column::new(
         "failed",
         "num wide",
-        "Share of the completed requests that failed.",
+        "Share of the completed requests that failed. Those during an injected fault are only in the report.",
     ),
     Column::new("ended", "wide", "When the run ended."),
 ];
@@ -59,14 +59,21 @@ const COLUMNS: [Column<'static>; 10] = [
 /// Numbers of the runs that are selected for a comparison, at most two.
 type SelectedRuns = RwSignal<Vec<u32>>;
 
-pub fn card(test: CurrentTest) -> AnyView {
+pub fn card(
+    LoadStatus {
+        test, stored_runs, ..
+    }: LoadStatus,
+) -> AnyView {
     let selected: SelectedRuns = RwSignal::new(Vec::new());
     let runs: RwSignal<FetchState<Vec<LoadRun>>> = RwSignal::new(FetchState::Loading);
     let read = move || fetch_items_into(runs, endpoints::LOAD_RUNS);
-    // A finished test adds a run.
-    let newest = Memo::new(move |_| test.and_then(|test| test.run));
+    // A test stores its run again at its end.
+    let newest = Memo::new(move |_| test.and_then(|test| Some((test.run?, test.state))));
     Effect::new(move |_| {
         follow(newest);
+        if let Some(stored) = stored_runs.get() {
+            selected.update(|selected| selected.retain(|id| stored.contains(id)));
+        }
         live().reconnects.track();
         read();
     });
@@ -80,7 +87,7 @@ pub fn card(test: CurrentTest) -> AnyView {
     let all = move || runs.map_or_default(Clone::clone);
     let has_several = Memo::new(move |_| runs.item_count() > 1);
     let list = move || {
-        let rows = view! { <For each=all key=|run| (run.id, run.ended_unix_ms) children=move |run| row(&run, selected) /> };
+        let rows = view! { <For each=all key=|run| (run.id, run.ended_unix_ms, run.interrupted) children=move |run| row(&run, selected) /> };
         table("rows load-runs", &COLUMNS, rows)
     };
     view! {
@@ -132,7 +139,7 @@ fn duration(ns: Option<u64>) -> String {
 fn row(run: &LoadRun, selected: SelectedRuns) -> AnyView {
     let id = run.id;
     if let Some(reason) = &run.damaged {
-        return view! { <tr><td></td><td class="num">{id}</td><td colspan="8" class="bad">{reason.clone()}</td></tr> }
+        return view! { <tr><td></td><td class="num">{id}</td><td colspan="8" class="bad load-run">{reason.clone()}</td></tr> }
             .into_any();
     }
     // A ranking has up to nine sides. Its verdict says more than their times.
@@ -157,19 +164,20 @@ fn row(run: &LoadRun, selected: SelectedRuns) -> AnyView {
     let verdict = run
         .verdict
         .as_ref()
+        .filter(|_| !run.interrupted)
         .map(|text| view! { <p class="small">{prose::with_code(text)}</p> });
     let stopped = run
         .interrupted
-        .then(|| view! { " " <span class="state soft">"stopped early"</span> });
+        .then(|| view! { " " <span class="state soft">"Stopped"</span> });
     let is_selected = move || selected.with(|selected| selected.contains(&id));
     let choose = move |_| selected.update(|selected| toggle(selected, id));
     view! {
         <tr data-run=id.to_string()>
             <td class="choice"><input type="checkbox" data-choose="" aria-label=format!("Compare run {id}") prop:checked=is_selected on:change=choose /></td>
             <td class="num"><a class="row-link" data-row="" href=Route::Load(Some(id)).path()>{id}</a></td>
-            <td>{label}{stopped}{warnings}{verdict}</td>
-            <td>{each(|placement| placement.name.clone())}</td>
-            <td class="num">{format::rate(run.rate_per_s)}</td>
+            <td class="load-run"><span data-kind="">{load_test::kind(run)}</span>{stopped}{warnings}<p class="small soft">{label}</p>{verdict}</td>
+            <td class="load-sides">{each(|placement| placement.name.clone())}</td>
+            <td class="num wide">{format::rate(run.rate_per_s)}</td>
             <td class="num">{each(|placement| duration(placement.p50_ns))}</td>
             <td class="num">{each(|placement| duration(placement.p99_ns))}</td>
             <td class="num wide">{each(|placement| duration(placement.cpu_seconds_per_request.map(|seconds| (seconds * 1e9) as u64)))}</td>

@@ -4,6 +4,7 @@
 
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
+use cleave_protocol::api::experiments::ExperimentKind;
 use cleave_protocol::api::load_runs::ChosenCut;
 use cleave_protocol::api::load_tests::LoadSummary;
 use cleave_protocol::api::placement::Placement;
@@ -14,8 +15,10 @@ use super::MapState;
 use crate::app::api;
 use crate::app::components::prose;
 use crate::app::focus::focus;
-use crate::app::live::{FetchState, Live};
+use crate::app::live::{FetchState, Live, follow};
 use crate::app::optional::OptionalSignal;
+use crate::app::pages::load::progress::CurrentTest;
+use crate::load_test;
 use crate::map::cut;
 use crate::route::{MapUrl, Route};
 
@@ -28,20 +31,28 @@ pub struct ShownRanking {
 
 impl ShownRanking {
     pub fn follow(address: Memo<MapUrl>) -> Self {
-        let run = Memo::new(move |_| address.with(|address| address.cut_of_run));
-        let summary = RwSignal::new(FetchState::Loading);
+        let ranking = Self {
+            run: Memo::new(move |_| address.with(|address| address.cut_of_run)),
+            summary: RwSignal::new(FetchState::Loading),
+        };
         Effect::new(move |_| {
-            summary.set(FetchState::Loading);
-            let Some(id) = run.get() else { return };
-            spawn_local(async move {
-                let outcome = api::fetch(&endpoints::LOAD_RUN_SUMMARY.at(id)).await;
-                // The address may have changed, or the page may have been closed.
-                if run.try_get_untracked() == Some(Some(id)) {
-                    summary.set(outcome.map_or_else(FetchState::Failed, FetchState::Ready));
-                }
-            });
+            follow(ranking.run);
+            ranking.summary.set(FetchState::Loading);
+            ranking.read();
         });
-        Self { run, summary }
+        ranking
+    }
+
+    fn read(self) {
+        let Self { run, summary } = self;
+        let Some(id) = run.get_untracked() else { return };
+        spawn_local(async move {
+            let read = FetchState::from(api::fetch(&endpoints::LOAD_RUN_SUMMARY.at(id)).await);
+            // The address may have changed, or the page may have been closed.
+            if run.try_get_untracked() == Some(Some(id)) && summary.with_untracked(|shown| *shown != read) {
+                summary.set(read);
+            }
+        });
     }
 
     /// Returns true if the handler is in the chosen cut.
@@ -52,15 +63,33 @@ impl ShownRanking {
     }
 }
 
-pub fn panel(view: MapState) -> AnyView {
+pub fn panel(view: MapState, test: CurrentTest) -> AnyView {
+    // A terminal can run one too.
+    let is_measuring = Memo::new(move |_| {
+        test.is_some_and(|test| load_test::is_measuring(test) && load_test::is_of_split(test))
+            || view
+                .live
+                .status
+                .and_then(|status| Some(status.experiment.as_ref()?.kind))
+                == Some(ExperimentKind::Comparison)
+    });
     let ShownRanking { run, summary } = view.ranking;
+    // A ranking can choose another cut at its end.
+    Effect::new(move |was_measuring: Option<bool>| {
+        let is_measuring = is_measuring.get();
+        if was_measuring == Some(true) && !is_measuring {
+            view.ranking.read();
+        }
+        is_measuring
+    });
+
     let shown = move || {
         let run = run.get()?;
         let body = summary.with(|summary| match summary {
             FetchState::Loading => None,
             FetchState::Failed(problem) => Some(without_cut(view, run, &api::problem_text(problem))),
             FetchState::Ready(summary) => Some(match summary.cut.clone() {
-                Some(cut) => CutChange::new(view.live, cut).panel(view, run, &summary.title),
+                Some(cut) => CutChange::new(view.live, cut, is_measuring).panel(view, run, &summary.title),
                 None => without_cut(view, run, &format!("Run {run} has chosen no cut.")),
             }),
         })?;
@@ -78,7 +107,10 @@ fn without_cut(view: MapState, run: u32, reason: &str) -> AnyView {
 }
 
 fn other_buttons(view: MapState, run: u32) -> AnyView {
-    let close = move |_| view.edit_address(|address| address.cut_of_run = None);
+    let close = move |_| {
+        view.edit_address(|address| address.cut_of_run = None);
+        focus(".map-controls button:enabled");
+    };
     view! {
         <a class="btn small" href=Route::Load(Some(run)).path()>"Open the report"</a>
         <button class="btn small" data-action="close-cut" on:click=close>"Close"</button>
@@ -92,6 +124,8 @@ enum Stage {
     /// It can replace this placement.
     Proposed(Placement),
     Refused(String),
+    /// A change would end the running comparison, which may still choose another cut.
+    Waiting,
     /// It is the desired placement. The one before it is known if this panel has applied the cut.
     Applied(Option<Placement>),
 }
@@ -101,15 +135,17 @@ enum Stage {
 struct CutChange {
     live: Live,
     cut: StoredValue<ChosenCut>,
+    is_measuring: Memo<bool>,
     before: RwSignal<Option<Placement>>,
     error: RwSignal<Option<String>>,
 }
 
 impl CutChange {
-    fn new(live: Live, cut: ChosenCut) -> Self {
+    fn new(live: Live, cut: ChosenCut, is_measuring: Memo<bool>) -> Self {
         Self {
             live,
             cut: StoredValue::new(cut),
+            is_measuring,
             before: RwSignal::new(None),
             error: RwSignal::new(None),
         }
@@ -117,6 +153,10 @@ impl CutChange {
 
     /// Returns `None` until the placement and the handlers are known.
     fn stage(self) -> Option<Stage> {
+        if self.is_measuring.get() {
+            return Some(Stage::Waiting);
+        }
+
         let cut = self.cut.get_value();
         let current = self.live.placement.map(|status| status.of_operator().clone())?;
         if cut::is_applied(&cut, &current) {
@@ -133,7 +173,7 @@ impl CutChange {
         let action = Memo::new(move |_| match stage.get()? {
             Stage::Proposed(_) => Some(("apply-cut", "Apply")),
             Stage::Applied(Some(_)) => Some(("undo-cut", "Undo")),
-            Stage::Applied(None) | Stage::Refused(_) => None,
+            Stage::Applied(None) | Stage::Refused(_) | Stage::Waiting => None,
         });
         let press = move |_| match stage.get_untracked() {
             Some(Stage::Proposed(current)) => self.apply(current),
@@ -162,6 +202,9 @@ impl CutChange {
             Stage::Proposed(current) => {
                 let text = self.cut.with_value(|cut| cut::effect(cut, current));
                 view! { <p class="small soft" data-cut="proposed">{text}</p> }.into_any()
+            }
+            Stage::Waiting => {
+                view! { <p class="small soft" data-cut="waiting">"A measurement is running, and a change would end it. The cut can be applied afterwards."</p> }.into_any()
             }
             Stage::Refused(reason) => {
                 view! { <p class="small bad" data-cut="refused">{prose::with_code(reason)}</p> }.into_any()

@@ -18,7 +18,7 @@ use crate::app::optional::OptionalSignal;
 use crate::app::pages::load::progress::{self, is_running};
 use crate::first_steps::{Question, is_better_crossing, is_traffic};
 use crate::route::Route;
-use crate::{format, learn, request_rows};
+use crate::{format, headlines, learn, request_rows};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
@@ -189,7 +189,7 @@ impl FirstSteps {
                 .traffic
                 .test
                 .and_then(|test| test.error.clone().filter(|_| test.started_unix_ms == at)),
-            Err(error) => Some(error),
+            Err(reason) => Some(headlines::sentence(&reason)),
         }
     }
 
@@ -223,23 +223,23 @@ impl FirstSteps {
         let traffic = self.traffic;
         let is_sending = Memo::new(move |_| traffic.test.is_some_and(is_traffic));
         let send = move |_| {
-            if self.needs_form() {
+            if is_sending.get_untracked() {
+                progress::stop()
+            } else if self.needs_form() {
                 self.choose(None)
             } else {
                 traffic.send(Vec::new(), Vec::new())
             }
         };
-        let action = move || {
-            if is_sending.get() {
-                return progress::stop_button();
-            }
-            let title = format!("{TRAFFIC_RATE_PER_S} requests per second, for {TRAFFIC_MINUTES} minutes");
-            view! {
-                <button class=class data-action="start-traffic" title=title disabled=move || self.cannot_send() on:click=send>"Send traffic"</button>
-            }
-            .into_any()
-        };
-        action.into_any()
+        // One button starts and stops, so that it keeps the focus.
+        let either =
+            move |stop: &'static str, start: &'static str| if is_sending.get() { stop } else { start };
+        let title = format!("{TRAFFIC_RATE_PER_S} requests per second, for {TRAFFIC_MINUTES} minutes");
+        view! {
+            <button class=move || either("btn small", class()) data-action=move || either("stop-load", "start-traffic") title=title
+                disabled=move || self.cannot_send() on:click=send>{move || either("Stop", "Send traffic")}</button>
+        }
+        .into_any()
     }
 
     fn split_button(self) -> AnyView {

@@ -14,6 +14,7 @@ use super::traffic::Traffic;
 use crate::app::api;
 use crate::app::components::prose;
 use crate::app::focus::focus;
+use crate::app::optional::OptionalSignal;
 use crate::first_steps::Question;
 use crate::load_form::subjects::SIZE_FOR;
 use crate::load_form::{LoadForm, optional_rate};
@@ -27,18 +28,28 @@ pub fn form(traffic: Traffic, question: &Question, problem: Option<String>) -> A
 
     let chosen = Memo::new(move |_| rows.with(|rows| request_rows::chosen(rows)));
     let unconfirmed = move || rows.with_untracked(|rows| request_rows::unconfirmed(rows));
-    let send = move |_| match chosen.get_untracked() {
-        Ok(lines) => traffic.send(lines, unconfirmed()),
-        Err(error) => problem.set(Some(error)),
+    // A line is wrong for most of the time in which it is typed, so errors wait for a button.
+    let is_checked = RwSignal::new(false);
+    let checked_lines = move || {
+        is_checked.set(true);
+        let has_wrong_row =
+            rows.with_untracked(|rows| rows.iter().any(|row| request_rows::error(row).is_some()));
+        let lines = chosen.get_untracked();
+        problem.set(lines.clone().err().filter(|_| !has_wrong_row));
+        request_animation_frame(|| _ = focus(".request-form [aria-invalid=true]"));
+        lines.ok()
+    };
+    let send = move |_| {
+        if let Some(lines) = checked_lines() {
+            traffic.send(lines, unconfirmed());
+        }
     };
     let size_for = RwSignal::new(String::new());
+    let size_error = Memo::new(move |_| optional_rate(&size_for.get()).err().filter(|_| is_checked.get()));
     let submit = move |event: leptos::ev::SubmitEvent| {
         event.prevent_default();
-        let rate =
-            optional_rate(&size_for.get_untracked()).map_err(|error| format!("{}: {error}", SIZE_FOR.label));
-        match (chosen.get_untracked(), rate) {
-            (Ok(lines), Ok(rate)) => traffic.measure(lines, unconfirmed(), rate),
-            (Err(error), _) | (_, Err(error)) => problem.set(Some(error)),
+        if let (Some(lines), Ok(rate)) = (checked_lines(), optional_rate(&size_for.get_untracked())) {
+            traffic.measure(lines, unconfirmed(), rate);
         }
     };
     let has_calls = move || {
@@ -69,11 +80,13 @@ pub fn form(traffic: Traffic, question: &Question, problem: Option<String>) -> A
             <h2>{format!("Compare {} with these requests", question.subject)}</h2>
             {move || problem.get().map(|text| view! { <p class="small bad traffic-error" role="alert">{prose::with_code(&text)}</p> })}
             <p class="small soft">"Each line is GET /path, POST /path JSON, or a handler with its function and JSON."</p>
-            <ul>{move || (0..count.get()).map(|index| row(rows, index, problem)).collect_view()}</ul>
+            <ul>{move || (0..count.get()).map(|index| row(rows, index, problem, is_checked)).collect_view()}</ul>
             <p class="small warn" data-changes-data="" hidden=move || !has_calls()>"These are sent many times, which may change data."</p>
             <label class="small request-size">
                 <span>{SIZE_FOR.label}</span>
-                <input name=SIZE_FOR.name inputmode="decimal" autocomplete="off" placeholder="optional" on:input=move |event| size_for.set(event_target_value(&event)) />
+                <input name=SIZE_FOR.name inputmode="decimal" autocomplete="off" placeholder="optional"
+                    aria-invalid=move || size_error.is_some().to_string() on:input=move |event| size_for.set(event_target_value(&event)) />
+                {field_error(size_error)}
             </label>
             <p class="small soft">{question.course()}</p>
             <p class="buttons">
@@ -88,6 +101,13 @@ pub fn form(traffic: Traffic, question: &Question, problem: Option<String>) -> A
         </form>
     }
     .into_any()
+}
+
+fn field_error(error: Memo<Option<String>>) -> AnyView {
+    let shown = move || {
+        error.map(|text| view! { " " <span class="bad" role="alert">{prose::with_code(text)}</span> })
+    };
+    shown.into_any()
 }
 
 fn fetch_rows(
@@ -111,7 +131,12 @@ fn fetch_rows(
     });
 }
 
-fn row(rows: RwSignal<Vec<RequestRow>>, index: usize, problem: RwSignal<Option<String>>) -> AnyView {
+fn row(
+    rows: RwSignal<Vec<RequestRow>>,
+    index: usize,
+    problem: RwSignal<Option<String>>,
+    is_checked: RwSignal<bool>,
+) -> AnyView {
     let RequestRow { text, note, .. } = rows.with_untracked(|rows| rows[index].clone());
     let toggle =
         move |event| rows.update(|rows| request_rows::toggle(&mut rows[index], event_target_checked(&event)));
@@ -123,13 +148,18 @@ fn row(rows: RwSignal<Vec<RequestRow>>, index: usize, problem: RwSignal<Option<S
         rows.update(|rows| request_rows::edit(rows, index, event_target_value(&event)));
     };
 
+    let error = Memo::new(move |_| {
+        rows.with(|rows| request_rows::error(rows.get(index)?))
+            .filter(|_| is_checked.get())
+    });
+
     let number = index + 1;
     view! {
         <li>
             <input type="checkbox" aria-label=format!("Send request {number}") prop:checked=move || rows.with(|rows| rows[index].is_chosen) on:change=toggle />
             <input name="request" aria-label=format!("Request {number}") autocomplete="off" autocapitalize="none" spellcheck="false"
-                placeholder="another request" prop:value=text on:input=edit />
-            <span class="small soft">{note}</span>
+                placeholder="another request" aria-invalid=move || error.is_some().to_string() prop:value=text on:input=edit />
+            <span class="small soft">{note}{field_error(error)}</span>
         </li>
     }
     .into_any()

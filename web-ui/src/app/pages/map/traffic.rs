@@ -1,31 +1,32 @@
 //! Measures a placement change in the same way as `cleave load --split --faults`, or ranks the cuts. Its costs open
 //! the report.
 //!
-//! The measurement outlives the page. Its card stays until the user closes it or the placement changes again.
-
-use std::cmp::Ordering;
+//! The card shows the node's running test, wherever that was started. It stays until the user closes it or the placement
+//! changes again.
 
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::load_requests::{RequestLine, scenario_for};
-use cleave_protocol::api::load_tests::{LoadTestRequest, LoadTestState};
+use cleave_protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestState};
 use cleave_protocol::api::placement::Placement;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
-use super::request_form;
+use super::{measurement, request_form};
 use crate::app::api;
 use crate::app::components::prose;
+use crate::app::focus::focus;
 use crate::app::live::Live;
-use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
-use crate::app::pages::load::estimates;
-use crate::app::pages::load::progress::{self, CurrentTest, is_running};
+use crate::app::pages::load::progress::{self, CurrentTest, LoadStatus};
 use crate::first_steps::{self, Question, is_traffic};
-use crate::headlines::sentence_case;
-use crate::route::Route;
+use crate::headlines::{sentence, sentence_case};
+use crate::load_test::{self, is_measuring};
 
-/// Measurement of a placement change.
+/// Selects the card.
+pub(super) const CARD: &str = ".traffic";
+
+/// What the card shows.
 #[derive(Debug, Clone, PartialEq)]
 enum Measurement {
     Idle,
@@ -33,13 +34,9 @@ enum Measurement {
     Choosing(Option<String>),
     /// The server has not accepted the request yet.
     Requested,
-    /// Start of the load test, in ms since the Unix epoch. It identifies the test.
-    Running(u64),
-    /// Number of the stored run.
-    Finished(u32),
-    /// The user has stopped it before it had a result.
-    Stopped,
-    Failed(String),
+    Refused(String),
+    /// The test that began at this time, in ms since the Unix epoch. The node knows its state.
+    Shown(u64),
 }
 
 /// The last placement change that the map has shown.
@@ -53,6 +50,8 @@ pub struct LastChange {
     question: RwSignal<Option<Question>>,
     /// The requests that the user has last chosen for it.
     last_choice: StoredValue<Vec<RequestLine>>,
+    /// Start of the last test that the card has shown. One that the user has closed does not come back.
+    last_shown: StoredValue<Option<u64>>,
 }
 
 /// The load tests of the open page.
@@ -74,6 +73,7 @@ impl LastChange {
             measurement: RwSignal::new(Measurement::Idle),
             question: RwSignal::new(None),
             last_choice: StoredValue::new(Vec::new()),
+            last_shown: StoredValue::new(None),
         }
     }
 
@@ -118,7 +118,7 @@ impl LastChange {
     }
 
     /// Compares the placement with the last one.
-    fn update(self, now: Placement) {
+    fn update(self, now: Placement, is_measuring: bool) {
         let Some(before) = self.shown.get_value() else {
             self.shown.set_value(Some(now));
             return;
@@ -129,10 +129,11 @@ impl LastChange {
 
         self.shown.set_value(Some(now.clone()));
         // The user has asked for the cost of this change before it was complete.
-        let is_asked = matches!(
-            self.measurement.get_untracked(),
-            Measurement::Choosing(_) | Measurement::Requested | Measurement::Running(_)
-        );
+        let is_asked = is_measuring
+            || matches!(
+                self.measurement.get_untracked(),
+                Measurement::Choosing(_) | Measurement::Requested
+            );
         if is_asked
             && self
                 .placements
@@ -142,7 +143,7 @@ impl LastChange {
         }
         self.placements.set(Some((before, now)));
         // An open form has its own question, and what the user has typed.
-        if !matches!(self.measurement.get_untracked(), Measurement::Choosing(_)) {
+        if !is_measuring && !matches!(self.measurement.get_untracked(), Measurement::Choosing(_)) {
             self.measurement.set(Measurement::Idle);
         }
     }
@@ -157,28 +158,28 @@ pub fn card(live: Live, traffic: Traffic) -> AnyView {
     });
     Effect::new(move |_| {
         if let Some(now) = settled.get() {
-            traffic.change.update(now);
+            let is_running = traffic
+                .test
+                .with_untracked(|test| test.as_ref().is_some_and(is_measuring));
+            traffic.change.update(now, is_running);
         }
     });
     traffic.follow_test();
-    let is_shown = Memo::new(move |_| traffic.change.measurement.get() != Measurement::Idle);
     Effect::new(move |_| {
         live.pause(
-            matches!(traffic.change.measurement.get(), Measurement::Running(_))
-                && traffic.test.with(is_running),
-        );
+            traffic
+                .test
+                .is_some_and(|test| traffic.shows(test) && load_test::measures_costs(test)),
+        )
     });
     on_cleanup(move || live.pause(false));
-    let state = move || match traffic.change.measurement.get() {
-        Measurement::Idle | Measurement::Stopped | Measurement::Failed(_) => "idle",
-        Measurement::Choosing(_) => "choosing",
-        Measurement::Requested | Measurement::Running(_) => "running",
-        Measurement::Finished(_) => "finished",
-    };
+
+    let state = Memo::new(move |_| traffic.state());
+    let is_shown = Memo::new(move |_| state.is_some());
     (move || {
         is_shown.get().then(|| {
             view! {
-                <section class="traffic" role="status" data-traffic=state aria-label="Effect of the change">{move || traffic.body()}</section>
+                <section class="traffic" role="status" tabindex="-1" data-traffic=move || state.get() aria-label="Effect of the change">{move || traffic.body()}</section>
             }
         })
     })
@@ -187,10 +188,12 @@ pub fn card(live: Live, traffic: Traffic) -> AnyView {
 
 impl Traffic {
     pub fn start() -> Self {
-        let has_scenario = RwSignal::new(None);
+        let LoadStatus {
+            test, has_scenario, ..
+        } = LoadStatus::poll();
         Self {
             change: expect_context(),
-            test: progress::poll_with_scenario(has_scenario),
+            test,
             has_scenario,
             started: RwSignal::new(None),
         }
@@ -262,99 +265,103 @@ impl Traffic {
 
         let measurement = self.change.measurement;
         measurement.set(Measurement::Requested);
+        // The button that had the focus is disabled or gone.
+        request_animation_frame(|| _ = focus(CARD));
         spawn_local(async move {
             progress::end_if(is_traffic).await;
             let started = progress::start(self.test, &request).await;
             // Another change may have replaced this one.
             if measurement.get_untracked() == Measurement::Requested {
-                measurement.set(started.map_or_else(Measurement::Failed, Measurement::Running));
+                measurement.set(started.map_or_else(Measurement::Refused, Measurement::Shown));
             }
         });
     }
 
-    /// Notices the end of the measurement.
+    fn shows(self, test: &LoadTest) -> bool {
+        self.change.measurement.get() == Measurement::Shown(test.started_unix_ms)
+    }
+
+    /// Returns the state of the card, or `None` if there is none.
+    fn state(self) -> Option<&'static str> {
+        match self.change.measurement.get() {
+            Measurement::Idle => None,
+            Measurement::Choosing(_) => Some("choosing"),
+            Measurement::Requested => Some("running"),
+            Measurement::Refused(_) => Some("idle"),
+            Measurement::Shown(_) => self.test.and_then(|test| {
+                self.shows(test).then_some(match test.state {
+                    LoadTestState::Running => "running",
+                    LoadTestState::Finished => "finished",
+                    LoadTestState::Failed => "idle",
+                })
+            }),
+        }
+    }
+
+    /// Shows each test that the node runs, and notices its end.
     fn follow_test(self) {
-        let navigation = navigation();
+        let LastChange {
+            measurement,
+            last_shown,
+            question,
+            ..
+        } = self.change;
         Effect::new(move |_| {
-            let Measurement::Running(started_unix_ms) = self.change.measurement.get() else {
-                return;
-            };
-            let next = self.test.and_then(|test| {
-                match (test.started_unix_ms.cmp(&started_unix_ms), test.state) {
-                    // Another test was started, so the result of this one is unknown.
-                    (Ordering::Greater, _) => Some(Measurement::Idle),
-                    (Ordering::Less, _) => None,
-                    (_, LoadTestState::Running | LoadTestState::Finished) => {
-                        test.run.map(Measurement::Finished)
-                    }
-                    (_, LoadTestState::Failed) if test.is_stopped => Some(Measurement::Stopped),
-                    (_, LoadTestState::Failed) if test.needs_scenario => {
-                        Some(Measurement::Choosing(test.error.as_deref().map(sentence_case)))
-                    }
-                    (_, LoadTestState::Failed) => {
-                        Some(Measurement::Failed(test.error.clone().unwrap_or_default()))
+            let Some(test) = self.test.get() else { return };
+            let started = test.started_unix_ms;
+            match measurement.get() {
+                Measurement::Choosing(_) | Measurement::Requested => {}
+                Measurement::Shown(shown) if shown == started => {
+                    last_shown.set_value(Some(started));
+                    // The form needs the question, which only the tab that has asked it knows.
+                    if test.needs_scenario && !test.is_stopped && question.with_untracked(Option::is_some) {
+                        measurement.set(Measurement::Choosing(load_test::failure(&test)));
                     }
                 }
-            });
-            if let Some(Measurement::Finished(run)) = next {
-                navigation.go(&Route::Load(Some(run)));
+                _ if is_measuring(&test) && last_shown.get_value() != Some(started) => {
+                    question.set(None);
+                    measurement.set(Measurement::Shown(started));
+                }
+                _ => {}
             }
-            if let Some(next) = next {
-                self.change.measurement.set(next);
-            }
+        });
+        progress::open_report_at_end(self.test, move |test| {
+            self.shows(test) && load_test::is_of_split(test)
         });
     }
 
     fn body(self) -> AnyView {
-        let Some(question) = self.change.question.get() else {
-            return ().into_any();
-        };
-        let names = &question.subject;
-        let (text, action) = match self.change.measurement.get() {
+        let (text, actions) = match self.change.measurement.get() {
             Measurement::Idle => return ().into_any(),
-            Measurement::Choosing(problem) => return request_form::form(self, &question, problem),
-            Measurement::Requested | Measurement::Running(_) => {
-                let phase = move || {
-                    if self.change.measurement.get() == Measurement::Requested {
-                        return Some("Starting …".to_owned());
-                    }
-                    self.test
-                        .with(|test| test.as_ref().filter(|_| is_running(test)).map(progress::phase))
-                };
-                let text = view! {
-                    <p class="small">{format!("Comparing {names}, with the map paused. ")}<span class="soft">{phase}</span></p>
-                    {progress::notices(self.test)}
-                    {estimates::list(self.test)}
-                    <p class="small soft">"Each side runs in processes of its own. " {question.course()}</p>
-                };
-                (text.into_any(), progress::stop_button())
+            Measurement::Choosing(problem) => {
+                let question = self.change.question.get();
+                return question
+                    .map(|question| request_form::form(self, &question, problem))
+                    .into_any();
             }
-            Measurement::Finished(run) => {
-                let link =
-                    view! { <a class="btn small" href=Route::Load(Some(run)).path()>"Open the report"</a> };
-                let text = view! { <p class="small">{format!("Compared {names}.")}</p> };
-                (text.into_any(), link.into_any())
-            }
-            Measurement::Stopped => {
-                let text = view! { <p class="small">"Stopped without a result."</p> };
+            Measurement::Requested => (
+                view! { <p class="small soft">"Starting …"</p> }.into_any(),
+                ().into_any(),
+            ),
+            Measurement::Refused(reason) => {
+                let text = view! { <p class="small bad traffic-error" role="alert">{prose::with_code(&sentence(&reason))}</p> };
                 (text.into_any(), ().into_any())
             }
-            Measurement::Failed(error) => {
-                let text =
-                    view! { <p class="small bad traffic-error" role="alert">{prose::with_code(&error)}</p> };
-                (text.into_any(), ().into_any())
-            }
+            Measurement::Shown(_) => (measurement::text(self.test), measurement::actions(self.test)),
         };
         view! {
             <div class="traffic-text" tabindex="0" role="group" aria-label="Measurement">{text}</div>
-            <p class="buttons">{action} {self.close_button()}</p>
+            <p class="buttons">{actions} {self.close_button()}</p>
         }
         .into_any()
     }
 
     /// Returns the button that removes the card. A measurement continues; the load page shows it.
     pub fn close_button(self) -> AnyView {
-        let close = move |_| self.change.measurement.set(Measurement::Idle);
+        let close = move |_| {
+            self.change.measurement.set(Measurement::Idle);
+            focus(".map-controls button:enabled");
+        };
         view! { <button class="btn small" type="button" data-action="close-traffic" on:click=close>"Close"</button> }
             .into_any()
     }
