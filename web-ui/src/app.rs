@@ -4,6 +4,7 @@
 //! The content security policy forbids inline scripts and `style` attributes, so custom properties are set through
 //! CSSOM.
 
+mod address;
 mod api;
 mod browser_storage;
 mod components;
@@ -57,16 +58,7 @@ fn app() -> impl IntoView {
     let help = RwSignal::new(false);
     let search = RwSignal::new(false);
     keyboard::start(navigation, help, search);
-    // A new selection or filter changes the current page. Only another page is mounted again.
-    let place = Memo::new(move |_| match navigation.route.get() {
-        Route::Traces(_) => Route::Traces(Default::default()),
-        Route::Trace(id, _) => Route::Trace(id, None),
-        Route::Map(_) => Route::Map(Default::default()),
-        Route::Edges(_) => Route::Edges(Default::default()),
-        Route::Logs(_) => Route::Logs(Default::default()),
-        Route::Queue(name, _) => Route::Queue(name, Default::default()),
-        other => other,
-    });
+    let place = Memo::new(move |_| navigation.route.get().place());
     let page = move || pages::show(place.get());
     view! {
         <a class="skip" href="#main">"Skip to content"</a>

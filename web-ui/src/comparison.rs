@@ -19,6 +19,21 @@ pub enum Order {
 }
 
 impl Order {
+    /// Returns the name in addresses.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Tree => "tree",
+            Self::Difference => "difference",
+            Self::A => "a",
+            Self::B => "b",
+        }
+    }
+
+    pub fn parse(text: &str) -> Option<Self> {
+        let all = [Self::Tree, Self::Difference, Self::A, Self::B];
+        all.into_iter().find(|order| order.as_str() == text)
+    }
+
     /// Returns the initial order. The tree of mixed requests says little, so their largest differences come first.
     pub fn initial(diff: &Diff) -> Self {
         if diff.a.name.is_empty() || diff.b.name.is_empty() {

@@ -1,6 +1,8 @@
 //! `EdgeId`: the identity of an edge. Caller and interface are not enough, because several handlers can export one
 //! interface, as all web handlers do.
 
+use std::collections::HashMap;
+
 use cleave_protocol::api::edge_costs::EdgeCost;
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::history::EdgeHistory;
@@ -73,6 +75,12 @@ impl EdgeId {
             _ => short.to_owned(),
         })
     }
+}
+
+/// Puts edges in the order in which they are `shown`. New ones come last.
+pub fn keep_order(shown: &[EdgeId], edges: &mut [EdgeId]) {
+    let places: HashMap<&EdgeId, usize> = shown.iter().zip(0..).collect();
+    edges.sort_by_key(|edge| places.get(edge).copied().unwrap_or(usize::MAX));
 }
 
 #[cfg(test)]

@@ -143,6 +143,27 @@ pub fn check(params: &[WitMember], draft: &Value) -> Vec<FieldError> {
     errors
 }
 
+/// Returns why the arguments cannot be sent. The field of an error can be off the screen, or not exist.
+pub fn obstacle(errors: &[FieldError], has_invalid_json: bool) -> Option<String> {
+    if has_invalid_json {
+        return Some("To call, correct the JSON of the arguments.".to_owned());
+    }
+
+    let (first, others) = errors.split_first()?;
+    let field = match first.pointer.strip_prefix('/') {
+        Some(path) => format!("`{}`", path.replace('/', ".")),
+        None => "the arguments".to_owned(),
+    };
+    let more = match others.len() {
+        0 => String::new(),
+        count => format!(" {count} more to correct."),
+    };
+    Some(format!(
+        "To call, correct {field}: {}.{more}",
+        first.message.trim_end_matches('.')
+    ))
+}
+
 fn fields(parts: &[WitMember], value: &Value, at: &str, errors: &mut Vec<FieldError>) {
     let Value::Object(object) = value else {
         return push_error(errors, at, "enter an object with named fields");

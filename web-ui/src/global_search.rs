@@ -3,10 +3,10 @@
 //! A pasted trace id is the only result. Names that begin with the text come before those that contain it. The last
 //! results always search the text in traces and logs.
 
-use cleave_protocol::api::logs::LogQuery;
 use cleave_protocol::api::traces::TraceQuery;
 use cleave_protocol::{HandlerName, NodeName, QueueName};
 
+use crate::log_search::LogSearch;
 use crate::route::Route;
 use crate::typed_search::TypedSearch;
 
@@ -76,9 +76,9 @@ pub fn search(text: &str, names: &Names) -> Vec<Found> {
             Route::Traces(query),
         ));
     }
-    let query = LogQuery {
+    let query = LogSearch {
         q: Some(text.to_owned()),
-        ..LogQuery::default()
+        ..LogSearch::default()
     };
     results.push(found("search", format!("“{text}” in logs"), Route::Logs(query)));
     results
@@ -94,7 +94,7 @@ pub fn pages() -> [(&'static str, &'static str, Route); 11] {
     [
         ("Map", "m", Route::Map(Default::default())),
         ("Traces", "t", Route::Traces(Default::default())),
-        ("Compare", "c", Route::Compare(String::new(), String::new())),
+        ("Compare", "c", Route::compare(String::new(), String::new())),
         ("Edges", "e", Route::Edges(Default::default())),
         ("Queues", "q", Route::Queues),
         ("Handlers", "h", Route::Handlers),

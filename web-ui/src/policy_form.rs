@@ -23,6 +23,19 @@ pub struct PolicyForm {
     pub fallback: String,
 }
 
+/// Names the parts of a policy in a word each: `timeout, retries`.
+pub fn part_names(policy: &EdgePolicy) -> String {
+    let parts = [
+        policy.timeout_ms.map(|_| "timeout"),
+        policy.breaker.map(|_| "breaker"),
+        policy.rate_limit.map(|_| "rate limit"),
+        policy.idempotent.first().map(|_| "retries"),
+        policy.fallback.as_ref().map(|_| "fallback"),
+    ];
+    let parts: Vec<&str> = parts.into_iter().flatten().collect();
+    if parts.is_empty() { "default".to_owned() } else { parts.join(", ") }
+}
+
 impl PolicyForm {
     /// Fills the fields with a policy.
     pub fn new(policy: &EdgePolicy) -> Self {

@@ -7,15 +7,16 @@ mod trace_view;
 
 use std::collections::BTreeSet;
 
-use cleave_protocol::api::logs::{LogQuery, Severity};
 use cleave_protocol::api::traces::{TraceQuery, TraceSort};
 use cleave_protocol::url::{decode, with_query};
 use cleave_protocol::{HandlerName, QueueName, SpanId, TraceId};
 
 pub use self::trace_view::{TraceView, ViewMode};
 use crate::activity::Subject;
+use crate::comparison::Order;
 use crate::edge_costs::Sort;
 use crate::external::plan::Plan;
+use crate::log_search::LogSearch;
 use crate::map::Move;
 use crate::message_search::MessageSearch;
 use crate::period::Period;
@@ -29,8 +30,8 @@ pub enum Route {
     Traces(TraceQuery),
     /// `/traces/{id}`: a trace, with an optional view state.
     Trace(TraceId, Option<Box<TraceView>>),
-    /// `/compare?a=…&b=…`: a comparison of two traces or two trace queries.
-    Compare(String, String),
+    /// `/compare?a=…&b=…`: a comparison of two traces or two trace queries, with the order of its rows.
+    Compare(String, String, Option<Order>),
     /// `/edges`: the edge costs, with their period, their sort order and an expanded edge.
     Edges(EdgesUrl),
     /// `/queues`
@@ -43,8 +44,10 @@ pub enum Route {
     Handlers,
     /// `/handlers/{name}`
     Handler(HandlerName),
+    /// `/handlers/{name}?function={interface}.{function}`: a handler, with the function that its form calls.
+    Function(HandlerName, String),
     /// `/logs`: log lines with their filters.
-    Logs(LogQuery),
+    Logs(LogSearch),
     /// `/nodes`
     Nodes,
     /// `/load`: load tests, or a stored run.
@@ -105,6 +108,7 @@ impl Route {
             ["compare"] => Self::Compare(
                 parameter(query, "a").unwrap_or_default(),
                 parameter(query, "b").unwrap_or_default(),
+                parameter(query, "sort").and_then(|sort| Order::parse(&sort)),
             ),
             ["edges"] => Self::Edges(parse_edges_url(query)),
             ["queues"] => Self::Queues,
@@ -117,8 +121,12 @@ impl Route {
                 _ => missing(),
             },
             ["handlers"] => Self::Handlers,
-            ["handlers", name] => HandlerName::parse(name).map_or_else(|_| missing(), Self::Handler),
-            ["logs"] => Self::Logs(parse_log_query(query)),
+            ["handlers", name] => match (HandlerName::parse(name), parameter(query, "function")) {
+                (Ok(name), Some(function)) => Self::Function(name, function),
+                (Ok(name), None) => Self::Handler(name),
+                (Err(_), _) => missing(),
+            },
+            ["logs"] => Self::Logs(LogSearch::parse(|name| parameter(query, name))),
             ["nodes"] => Self::Nodes,
             ["load"] => Self::Load(None),
             ["load", run] => {
@@ -150,15 +158,22 @@ impl Route {
             Self::Traces(query) => with_query("/traces", &trace_parameters(query)),
             Self::Trace(id, None) => format!("/traces/{id}"),
             Self::Trace(id, Some(view)) => with_query(&format!("/traces/{id}"), &view.parameters()),
-            Self::Compare(a, b) if a.is_empty() && b.is_empty() => "/compare".to_owned(),
-            Self::Compare(a, b) => with_query("/compare", &[("a", a.clone()), ("b", b.clone())]),
+            Self::Compare(a, b, _) if a.is_empty() && b.is_empty() => "/compare".to_owned(),
+            Self::Compare(a, b, order) => {
+                let mut parameters = vec![("a", a.clone()), ("b", b.clone())];
+                parameters.extend(given("sort", order.map(Order::as_str)));
+                with_query("/compare", &parameters)
+            }
             Self::Edges(address) => with_query("/edges", &edges_parameters(address)),
             Self::Queues => "/queues".to_owned(),
             Self::Queue(name, search) => with_query(&format!("/queues/{name}"), &search.parameters()),
             Self::Message(name, id) => format!("/queues/{name}/messages/{id}"),
             Self::Handlers => "/handlers".to_owned(),
             Self::Handler(name) => format!("/handlers/{name}"),
-            Self::Logs(query) => with_query("/logs", &log_parameters(query)),
+            Self::Function(name, function) => {
+                with_query(&format!("/handlers/{name}"), &[("function", function.clone())])
+            }
+            Self::Logs(search) => with_query("/logs", &search.parameters()),
             Self::Nodes => "/nodes".to_owned(),
             Self::Load(None) => "/load".to_owned(),
             Self::Load(Some(run)) => format!("/load/{run}"),
@@ -170,6 +185,26 @@ impl Route {
             Self::Lab(id, Some(step)) => format!("/labs/{id}/{step}"),
             Self::Missing(path) => path.clone(),
         }
+    }
+
+    /// Returns the route without what the page changes in place, such as filters. Only another place is mounted anew.
+    pub fn place(self) -> Self {
+        match self {
+            Self::Map(_) => Self::Map(MapUrl::default()),
+            Self::Traces(_) => Self::Traces(TraceQuery::default()),
+            Self::Trace(id, _) => Self::Trace(id, None),
+            Self::Compare(a, b, _) => Self::compare(a, b),
+            Self::Edges(_) => Self::Edges(EdgesUrl::default()),
+            Self::Queue(name, _) => Self::Queue(name, MessageSearch::default()),
+            Self::Function(name, _) => Self::Handler(name),
+            Self::Logs(_) => Self::Logs(LogSearch::default()),
+            other => other,
+        }
+    }
+
+    /// Returns the route of a comparison. A side is the id of a trace, or the query of a trace list.
+    pub fn compare(a: String, b: String) -> Self {
+        Self::Compare(a, b, None)
     }
 
     /// Returns the route of a trace with a selected span.
@@ -195,7 +230,7 @@ impl Route {
             Self::Queue(..) => "queue",
             Self::Message(..) => "message",
             Self::Handlers => "handlers",
-            Self::Handler(_) => "handler",
+            Self::Handler(_) | Self::Function(..) => "handler",
             Self::Logs(_) => "logs",
             Self::Nodes => "nodes",
             Self::Load(_) | Self::LoadDiff { .. } => "load",
@@ -305,32 +340,6 @@ fn edges_parameters(address: &EdgesUrl) -> Vec<(&'static str, String)> {
     period.into_iter().chain(sort).chain(open).collect()
 }
 
-/// Returns the parameters of a log query in a fixed order.
-pub fn log_parameters(query: &LogQuery) -> Vec<(&'static str, String)> {
-    let parameters = [
-        given("handler", query.handler.as_ref()),
-        given("trace", query.trace),
-        given("level", query.level.map(|level| level.as_str())),
-        given("q", query.q.as_ref()),
-        given("from", query.from),
-        given("to", query.to),
-    ];
-    parameters.into_iter().flatten().collect()
-}
-
-fn parse_log_query(query: &str) -> LogQuery {
-    let text = |name| parameter(query, name).filter(|text| !text.trim().is_empty());
-    LogQuery {
-        handler: text("handler").and_then(|name| HandlerName::parse_traced(&name).ok()),
-        trace: text("trace").and_then(|trace| trace.parse().ok()),
-        level: text("level").and_then(|level| Severity::parse(&level)),
-        q: text("q"),
-        from: text("from").and_then(|ms| ms.parse().ok()),
-        to: text("to").and_then(|ms| ms.parse().ok()),
-        ..LogQuery::default()
-    }
-}
-
 fn parse_trace_query(query: &str) -> TraceQuery {
     let text = |name| parameter(query, name).filter(|text| !text.trim().is_empty());
     let number = |name| parameter(query, name).and_then(|number| number.parse().ok());
@@ -363,6 +372,7 @@ fn parameter(query: &str, name: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use cleave_protocol::api::logs::Severity;
     use cleave_protocol::api::queues::MessageState;
 
     use super::*;
@@ -410,8 +420,12 @@ mod tests {
             Route::Trace(id, None),
             Route::span(id, SpanId(7)),
             Route::Trace(id, Some(Box::new(trace_view::tests::full()))),
-            Route::Compare(String::new(), String::new()),
-            Route::Compare("4bf9".to_owned(), "placement=apart&min_ms=5".to_owned()),
+            Route::compare(String::new(), String::new()),
+            Route::Compare(
+                "4bf9".to_owned(),
+                "placement=apart&min_ms=5".to_owned(),
+                Some(Order::B),
+            ),
             Route::Edges(EdgesUrl::default()),
             Route::Edges(EdgesUrl {
                 period: Period::Last(15),
@@ -421,15 +435,13 @@ mod tests {
             Route::Queues,
             Route::Handlers,
             Route::Handler(HandlerName::parse("cart-2").unwrap()),
-            Route::Logs(LogQuery::default()),
-            Route::Logs(LogQuery {
+            Route::Function(HandlerName::parse("cart").unwrap(), "cart.add".to_owned()),
+            Route::Logs(LogSearch {
                 handler: Some(HandlerName::parse("cart").unwrap()),
                 trace: Some(id),
                 level: Some(Severity::Warn),
                 q: Some("50 % & more".to_owned()),
-                from: Some(3),
-                to: Some(7),
-                ..LogQuery::default()
+                period: Period::Last(5),
             }),
             Route::Nodes,
             Route::Load(None),

@@ -70,6 +70,12 @@ pub async fn fetch_with_original<T: DeserializeOwned>(
     })
 }
 
+/// Returns true if the server says that a resource does not exist.
+pub async fn is_missing<Q, T>(endpoint: &Endpoint<Q, (), T>) -> bool {
+    let response = request(endpoint.route.method, endpoint.url(), None).await;
+    response.is_err_and(|problem| problem.status == 404)
+}
+
 /// Sends a request with a JSON body. `()` stands for no body.
 pub async fn send<Q, B: Serialize, R: DeserializeOwned>(
     endpoint: &Endpoint<Q, B, R>,

@@ -433,6 +433,21 @@ pub fn fetch_repeatedly(fetch: impl Fn() + Copy + 'static, interval: Duration) {
     while_shown::repeat(interval, fetch);
 }
 
+/// Empties `result` whenever `filter` changes. Otherwise the old data would pass for that of the new filter, and stay
+/// if its request fails.
+pub fn clear_on_change<F, T>(filter: Memo<F>, result: RwSignal<FetchState<T>>)
+where
+    F: Send + Sync + 'static,
+    T: Send + Sync + 'static,
+{
+    Effect::new(move |previous: Option<()>| {
+        follow(filter);
+        if previous.is_some() {
+            result.set(FetchState::Loading);
+        }
+    });
+}
+
 /// Subscribes the current effect to a memo.
 ///
 /// `Memo::track` is not enough: a memo that nobody has read does not follow its sources yet.

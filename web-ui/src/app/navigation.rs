@@ -23,6 +23,19 @@ thread_local! {
     static POSITIONS: RefCell<BTreeMap<String, f64>> = const { RefCell::new(BTreeMap::new()) };
     /// Position that the page has yet to reach.
     static SCROLL_TARGET: Cell<Option<f64>> = const { Cell::new(None) };
+    /// Control whose input has made the current history entry.
+    static TYPED_INTO: Cell<Option<&'static str>> = const { Cell::new(None) };
+}
+
+/// What a change of the current page does to the history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Step {
+    /// Adds an entry, so that Back undoes it.
+    Choice,
+    /// One of many inputs into the named control, such as a key. Consecutive ones share an entry.
+    Input(&'static str),
+    /// Changes the current entry, as for a selection or a zoom.
+    InPlace,
 }
 
 /// Handle to the current route.
@@ -48,6 +61,7 @@ impl Navigation {
             let _ = js_sys::Reflect::set(&history, &"scrollRestoration".into(), &"manual".into());
         }
         window_event_listener(ev::popstate, move |_| {
+            TYPED_INTO.set(None);
             let route = current_route();
             // A link within the page, such as "Skip to content", scrolls by itself.
             if navigation.route.with_untracked(|shown| *shown == route) {
@@ -93,9 +107,18 @@ impl Navigation {
         }
     }
 
-    /// Changes the state of the current page, such as a selection, without a history entry.
-    pub fn replace(self, route: &Route) {
-        self.write_address(route, true);
+    /// Changes the state of the current page.
+    pub fn write(self, step: Step, route: &Route) {
+        match step {
+            Step::Choice => self.push(route),
+            Step::Input(control) if TYPED_INTO.get() != Some(control) => {
+                if current_route() != *route {
+                    self.write_address(route, false);
+                    TYPED_INTO.set(Some(control));
+                }
+            }
+            Step::Input(_) | Step::InPlace => self.write_address(route, true),
+        }
     }
 
     fn remember_position(self) {
@@ -110,6 +133,7 @@ impl Navigation {
 
     fn write_address(self, route: &Route, replace: bool) {
         if !replace {
+            TYPED_INTO.set(None);
             self.remember_position();
         }
         let path = route.path();

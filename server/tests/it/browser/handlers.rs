@@ -34,7 +34,8 @@ pub(super) async fn call_manually(page: &mut Page) {
     cleave::visit(page, "handlers").await;
     page.click("tr[data-handler='currency'] .row-link").await;
     page.wait_for("main[data-page='handler'] [data-caller]").await;
-    page.select_option("[data-call='function']", "1").await;
+    page.select_option("[data-action='function']", "currency.convert")
+        .await;
     page.wait_for("[id='field/amount/units']").await;
 
     page.type_into("[id='field/amount/units']", "many").await;
@@ -90,7 +91,8 @@ pub(super) async fn replay_call(page: &mut Page) {
     cleave::visit(page, "handlers").await;
     page.click("tr[data-handler='currency'] .row-link").await;
     page.wait_for("main[data-page='handler'] [data-caller]").await;
-    page.select_option("[data-call='function']", "1").await;
+    page.select_option("[data-action='function']", "currency.convert")
+        .await;
     page.click("[data-recorded] summary").await;
     page.click("[data-action='take-arguments']").await;
     page.wait_until(

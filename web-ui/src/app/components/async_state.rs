@@ -81,6 +81,12 @@ pub fn failure(problem: &Problem, retry: impl Fn() + 'static) -> AnyView {
     .into_any()
 }
 
+/// Says that the subject of a page no longer exists.
+pub fn gone(text: impl Into<String>) -> AnyView {
+    let text: String = text.into();
+    view! { <p class="trouble" role="status" data-finding="gone">{text}</p> }.into_any()
+}
+
 /// Displays an empty state, with the command that adds the first entry.
 pub fn empty(title: &'static str, text: &'static str, command: &'static str) -> AnyView {
     view! {

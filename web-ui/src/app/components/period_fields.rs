@@ -1,8 +1,12 @@
 //! Fields that choose a period: everything, the last minutes, or the time between two moments.
 
 use js_sys::Date;
+use leptos::html;
 use leptos::prelude::*;
 
+use super::controls::{self, choice};
+use crate::app::address::Binding;
+use crate::app::navigation::Step;
 use crate::period::{LAST_MINUTES, Period};
 
 /// Value of the option that shows fields for two times.
@@ -11,59 +15,82 @@ const BETWEEN: &str = "between";
 const INITIAL_MS: u64 = 3_600_000;
 
 /// Returns the fields. `newest` is the label of [`Period::Newest`].
-pub fn fields(
-    period: Memo<Period>,
-    newest: &'static str,
-    change: impl Fn(Period) + Copy + Send + Sync + 'static,
-) -> AnyView {
-    let choose = move |event| {
-        let value = event_target_value(&event);
-        let now_ms = Date::now() as u64;
-        change(match value.parse() {
-            Ok(minutes) => Period::Last(minutes),
-            Err(_) if value == BETWEEN => Period::Between(Some(now_ms - INITIAL_MS), Some(now_ms)),
-            Err(_) => Period::Newest,
-        });
+pub fn fields(period: Binding<Period>, newest: &'static str) -> AnyView {
+    let chosen = Binding::new(
+        move || option_of(period.get()),
+        move |step, value: String| period.write(step, period_of(&value)),
+    );
+    let choices = move || {
+        let mut choices = vec![choice("", newest)];
+        choices.extend(LAST_MINUTES.map(|(minutes, label)| choice(minutes.to_string(), label)));
+        choices.push(choice(BETWEEN, "Between two times"));
+        choices
     };
     let is_between = Memo::new(move |_| matches!(period.get(), Period::Between(..)));
-    let options = LAST_MINUTES.into_iter().map(|(minutes, label)| {
-        let is_selected = move || period.get() == Period::Last(minutes);
-        view! { <option value=minutes.to_string() selected=is_selected>{label}</option> }
-    });
+    let times = move || {
+        view! {
+            {time_field("From", period, |ends| &mut ends.0)}
+            <span class="small soft" aria-hidden="true">"to"</span>
+            {time_field("To", period, |ends| &mut ends.1)}
+        }
+    };
+
     view! {
         <div class="period">
-            <select aria-label="Period" data-action="period" on:change=choose>
-                <option value="" selected=move || period.get() == Period::Newest>{newest}</option>
-                {options.collect_view()}
-                <option value=BETWEEN selected=is_between>"Between two times"</option>
-            </select>
-            {move || is_between.get().then(|| times(period, change))}
+            {controls::select("period", "Period", chosen, choices)}
+            {move || is_between.get().then(times)}
         </div>
     }
     .into_any()
 }
 
-/// Returns the fields for the two times. They are filled only once, so that nothing replaces what the user types.
-fn times(period: Memo<Period>, change: impl Fn(Period) + Copy + Send + Sync + 'static) -> AnyView {
-    let Period::Between(from, to) = period.get_untracked() else {
-        return ().into_any();
-    };
-    let from = RwSignal::new(from);
-    let to = RwSignal::new(to);
-    let field = move |label: &'static str, time: RwSignal<Option<u64>>| {
-        let set = move |event| {
-            time.set(parse_local(&event_target_value(&event)));
-            change(Period::Between(from.get_untracked(), to.get_untracked()));
-        };
-        let text = time.get_untracked().map(format_local);
-        view! { <input type="datetime-local" step="1" aria-label=label value=text on:change=set /> }
-    };
-    view! {
-        {field("From", from)}
-        <span class="small soft" aria-hidden="true">"to"</span>
-        {field("To", to)}
+fn option_of(period: Period) -> String {
+    match period {
+        Period::Newest => String::new(),
+        Period::Last(minutes) => minutes.to_string(),
+        Period::Between(..) => BETWEEN.to_owned(),
     }
-    .into_any()
+}
+
+fn period_of(option: &str) -> Period {
+    let now_ms = Date::now() as u64;
+    match option.parse() {
+        Ok(minutes) => Period::Last(minutes),
+        Err(_) if option == BETWEEN => Period::Between(Some(now_ms - INITIAL_MS), Some(now_ms)),
+        Err(_) => Period::Newest,
+    }
+}
+
+/// The two times of [`Period::Between`].
+type Ends = (Option<u64>, Option<u64>);
+
+/// Returns the field for one of the two times.
+fn time_field(
+    label: &'static str,
+    period: Binding<Period>,
+    own: fn(&mut Ends) -> &mut Option<u64>,
+) -> AnyView {
+    let ends = move || match period.get() {
+        Period::Between(from, to) => (from, to),
+        Period::Newest | Period::Last(_) => (None, None),
+    };
+
+    let field = NodeRef::<html::Input>::new();
+    Effect::new(move |_| {
+        let time = *own(&mut ends());
+        // Setting the time that the field already means would replace what the user is typing.
+        if let Some(field) = field.get().filter(|field| parse_local(&field.value()) != time) {
+            field.set_value(&time.map(format_local).unwrap_or_default());
+        }
+    });
+
+    let apply = move |event| {
+        let mut ends = untrack(ends);
+        *own(&mut ends) = parse_local(&event_target_value(&event));
+        period.write(Step::Input(label), Period::Between(ends.0, ends.1));
+    };
+    view! { <input type="datetime-local" step="1" aria-label=label node_ref=field on:change=apply /> }
+        .into_any()
 }
 
 /// Formats a time as the value of a field: local time without a time zone, such as `2026-05-04T14:02:31`.

@@ -11,6 +11,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use super::trace::{capture_palette, class};
+use crate::app::address::Address;
 use crate::app::components::table::{self, Column};
 use crate::app::components::{async_state, badges};
 use crate::app::live::{FetchState, fetch_on_connect, store_result};
@@ -103,8 +104,15 @@ pub fn page(a: String, b: String) -> AnyView {
     }
     capture_palette();
     let state: RwSignal<FetchState<Arc<Diff>>> = RwSignal::new(FetchState::Loading);
-    let order = RwSignal::new(None);
     let sides = StoredValue::new((a, b));
+    let order_of = |route| match route {
+        Route::Compare(_, _, order) => Some(order),
+        _ => None,
+    };
+    let order = Address::new(order_of, move |order| {
+        let (a, b) = sides.get_value();
+        Route::Compare(a, b, order)
+    });
     let read = move || {
         let (a, b) = sides.get_value();
         spawn_local(async move {
@@ -122,15 +130,15 @@ pub fn page(a: String, b: String) -> AnyView {
     .into_any()
 }
 
-fn body(diff: Arc<Diff>, (a, b): (String, String), chosen: RwSignal<Option<Order>>) -> AnyView {
+fn body(diff: Arc<Diff>, (a, b): (String, String), chosen: Address<Option<Order>>) -> AnyView {
     let initial = Order::initial(&diff);
-    let order = Memo::new(move |_| chosen.get().unwrap_or(initial));
+    let order = Memo::new(move |_| chosen.state.get().unwrap_or(initial));
     let is_complete = RwSignal::new(false);
     let title = sentence(&diff);
     shell::set_title(&title);
     let whole = diff.whole;
     let (label, class) = verdict_label(&whole);
-    let swap = Route::Compare(b.clone(), a.clone()).path();
+    let swap = Route::compare(b.clone(), a.clone()).path();
     let rows = {
         let diff = diff.clone();
         move || {
@@ -189,7 +197,7 @@ fn precision(whole: &Shift) -> String {
     }
 }
 
-fn headers(order: Memo<Order>, chosen: RwSignal<Option<Order>>) -> Vec<AnyView> {
+fn headers(order: Memo<Order>, chosen: Address<Option<Order>>) -> Vec<AnyView> {
     let header = |(column, own): (&Column<'static>, Option<Order>)| {
         let Some(own) = own else {
             return column.header();
@@ -198,7 +206,7 @@ fn headers(order: Memo<Order>, chosen: RwSignal<Option<Order>>) -> Vec<AnyView> 
         let direction = if own == Order::Tree { "none" } else { "descending" };
         let caption = column.heading();
         let button = view! {
-            <button class="sort" aria-pressed=move || is_sorted.get().to_string() on:click=move |_| chosen.set(Some(own))>{caption}</button>
+            <button class="sort" data-sort=own.as_str() aria-pressed=move || is_sorted.get().to_string() on:click=move |_| chosen.edit(|order| *order = Some(own))>{caption}</button>
         };
         column.sort_header(is_sorted, direction, button.into_any())
     };

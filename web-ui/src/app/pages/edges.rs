@@ -1,10 +1,11 @@
 //! Edges page: the cost of calls between handlers, their share of the request time, and the effect of a split or merge.
 //!
 //! The address holds the period, the sort order and the expanded edge. Values are updated in place. New edges appear
-//! automatically, and an expanded edge stays expanded.
+//! automatically, and an expanded edge stays expanded. The rows keep their order while the user works with them.
 
 mod detail;
 mod external;
+mod policy;
 mod suggestion;
 
 use std::time::Duration;
@@ -15,20 +16,21 @@ use cleave_protocol::api::endpoints;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
+use crate::app::address::Address;
+use crate::app::components::hold::Hold;
 use crate::app::components::table::{self, Column};
 use crate::app::components::{async_state, badges, period_fields};
-use crate::app::live::{FetchState, follow, live, store_result};
-use crate::app::navigation::{Navigation, navigation};
+use crate::app::live::{FetchState, clear_on_change, follow, live, store_result};
 use crate::app::optional::OptionalSignal;
 use crate::app::while_shown;
 use crate::app::{api, shell};
 use crate::edge_costs::{self, Sort};
-use crate::edge_id::EdgeId;
+use crate::edge_id::{self, EdgeId};
 use crate::format;
 use crate::period::Period;
 use crate::route::{EdgesUrl, Route};
 
-const COLUMNS: [Column<'static>; 10] = [
+const COLUMNS: [Column<'static>; 11] = [
     Column::new(
         "edge",
         "",
@@ -85,6 +87,12 @@ const COLUMNS: [Column<'static>; 10] = [
         "Predicted change in the duration of a request if caller and callee were split across nodes, or \
          merged into one. A negative value means faster.",
     ),
+    Column::new(
+        "policy",
+        "wide",
+        "The parts of the edge policy that applies now. “Default” means only those policies that apply to all \
+         calls. Select it to change it.",
+    ),
 ];
 
 /// The order that each column selects.
@@ -99,6 +107,7 @@ const SORTS: [Option<Sort>; COLUMNS.len()] = [
     Some(Sort::Overhead),
     Some(Sort::Share),
     Some(Sort::Change),
+    None,
 ];
 
 /// Interval between requests for the cost report. The server computes it at most every two seconds.
@@ -111,8 +120,8 @@ const SLOW_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 struct EdgesState {
     costs: RwSignal<FetchState<EdgeCosts>>,
     period: Memo<Period>,
-    address: Memo<EdgesUrl>,
-    navigation: Navigation,
+    address: Address<EdgesUrl>,
+    hold: Hold,
 }
 
 /// Fetches the cost report of the newest requests repeatedly while the page is open, but rarely unless it is shown.
@@ -131,24 +140,20 @@ fn poll_period(period: Memo<Period>, is_shown: Memo<bool>) -> RwSignal<FetchStat
         first.update_value(|first| *first = first.or(Some(generation)));
         (first.get_value() != Some(generation)).then_some(generation)
     });
-    Effect::new(move |previous: Option<Period>| {
+    clear_on_change(period, costs);
+    Effect::new(move |_| {
         // The figures of the last placement are no measurement of the next one.
         if is_shown.get() {
             follow(later_generation);
         }
         live.reconnects.track();
         let current = period.get();
-        if previous.is_some_and(|previous| previous != current) {
-            // The old figures would be taken for those of the new period.
-            costs.set(FetchState::Loading);
-        }
         fetch_costs(costs, period);
         let interval = match current {
             Period::Newest if is_shown.get() => REFRESH_INTERVAL,
             _ => SLOW_REFRESH_INTERVAL,
         };
         while_shown::repeat(interval, move || fetch_costs(costs, period));
-        current
     });
     costs
 }
@@ -174,18 +179,17 @@ fn fetch_costs(costs: RwSignal<FetchState<EdgeCosts>>, period: Memo<Period>) {
 
 pub fn page() -> AnyView {
     shell::set_title("Edges");
-    let navigation = navigation();
-    let address = Memo::new(move |previous: Option<&EdgesUrl>| match navigation.route.get() {
-        Route::Edges(address) => address,
-        // Another page replaces this one, so nothing needs to be fetched.
-        _ => previous.cloned().unwrap_or_default(),
-    });
-    let period = Memo::new(move |_| address.with(|address| address.period));
+    let read = |route| match route {
+        Route::Edges(address) => Some(address),
+        _ => None,
+    };
+    let address = Address::new(read, Route::Edges);
+    let period = Memo::new(move |_| address.state.with(|address| address.period));
     let edges = EdgesState {
         costs: poll_period(period, Memo::new(|_| true)),
         period,
         address,
-        navigation,
+        hold: Hold::new(),
     };
     let external = external::edges_of(edges.costs);
     let is_empty = Memo::new(move |_| edges.costs.is_some_and(|costs| costs.edges.is_empty()));
@@ -209,20 +213,43 @@ pub fn page() -> AnyView {
                 "cleave load --duration 10s",
             )
         } else {
-            table(edges)
+            edges.hold.frame(table(edges))
         })
         .into_any()
     };
-    let choose_period = move |period| edges.edit_address(&|address| address.period = period);
+    let chosen = address.bind(
+        |address| address.period,
+        |address, period| address.period = period,
+    );
     view! {
         {badges::page_header(title, about, move || (!is_external.get()).then(legend))}
-        {period_fields::fields(period, "Newest requests", choose_period)}
+        {period_fields::fields(chosen, "Newest requests")}
+        {missing_edge(edges)}
         <section class="card flush costs-card" hidden=is_external>
             {async_state::single(edges.costs, move || fetch_costs(edges.costs, period), data)}
         </section>
         {external::card(external, period)}
     }
     .into_any()
+}
+
+/// Says so if the report lacks the edge that the address names.
+fn missing_edge(edges: EdgesState) -> AnyView {
+    let missing = Memo::new(move |_| {
+        let open = edges.address.state.with(|address| address.open.clone())?;
+        let is_listed = edges
+            .costs
+            .map(|costs| costs.edges.iter().any(|edge| EdgeId::from(edge).is_named(&open)))?;
+        (!is_listed).then_some(open)
+    });
+    let notice = move || {
+        let open = missing.get()?;
+        let name = open.split('@').next().unwrap_or_default().replace("->", "→");
+        Some(async_state::gone(format!(
+            "The edge {name} no longer exists, or has no calls in this period."
+        )))
+    };
+    notice.into_any()
 }
 
 /// Returns the legend of the step colours.
@@ -244,15 +271,18 @@ fn legend() -> AnyView {
 }
 
 fn table(edges: EdgesState) -> AnyView {
-    let keys = move || {
-        let sort = edges.address.with(|address| address.sort);
-        edges.costs.map_or_default(|all| {
-            edge_costs::sorted(all, sort, edges.period.get())
-                .into_iter()
-                .map(EdgeId::from)
-                .collect::<Vec<_>>()
-        })
-    };
+    let order = Memo::new(move |shown: Option<&(Sort, Vec<EdgeId>)>| {
+        let sort = edges.address.state.with(|address| address.sort);
+        let mut order: Vec<EdgeId> = edges.costs.map_or_default(|all| {
+            let sorted = edge_costs::sorted(all, sort, edges.period.get());
+            sorted.into_iter().map(EdgeId::from).collect()
+        });
+        if let Some((_, shown)) = shown.filter(|(before, _)| edges.hold.is_held.get() && *before == sort) {
+            edge_id::keep_order(shown, &mut order);
+        }
+        (sort, order)
+    });
+    let keys = move || order.with(|(_, order)| order.clone());
     let longest = Memo::new(move |_| {
         edges.costs.with(|costs| {
             let samples = costs.ready().into_iter().flat_map(|costs| &costs.edges);
@@ -285,19 +315,13 @@ fn total(stages: &cleave_protocol::CallerStages) -> u64 {
 }
 
 impl EdgesState {
-    fn edit_address(self, edit: &dyn Fn(&mut EdgesUrl)) {
-        let mut address = self.address.get_untracked();
-        edit(&mut address);
-        self.navigation.replace(&Route::Edges(address));
-    }
-
     /// Returns a column header that sorts by the column.
     fn sort_header(self, sort: Sort, column: &Column<'static>) -> AnyView {
-        let is_chosen = Memo::new(move |_| self.address.with(|address| address.sort == sort));
+        let is_chosen = Memo::new(move |_| self.address.state.with(|address| address.sort == sort));
         let order = if sort == Sort::Edge { "ascending" } else { "descending" };
         let label = column.heading();
         let button = view! {
-            <button class="sort" data-sort=sort.as_str() on:click=move |_| self.edit_address(&|address| address.sort = sort)>
+            <button class="sort" data-sort=sort.as_str() on:click=move |_| self.address.edit(|address| address.sort = sort)>
                 {label}<span aria-hidden="true">{move || if is_chosen.get() { " ↓" } else { "" }}</span>
             </button>
         };
@@ -331,6 +355,7 @@ impl EdgesState {
         let key = wanted.clone();
         let is_open = Memo::new(move |_| {
             self.address
+                .state
                 .with(|address| address.open.as_ref().is_some_and(|open| key.is_named(open)))
         });
         let key = wanted.clone();
@@ -338,9 +363,10 @@ impl EdgesState {
             self.costs
                 .and_then(|costs| key.distinction(costs.edges.iter().map(EdgeId::from)))
         };
+        let policy = policy::cell(self, &wanted);
         let toggle = move |_| {
             let open = (!is_open.get_untracked()).then(|| wanted.to_parameter());
-            self.edit_address(&|address| address.open.clone_from(&open));
+            self.address.edit(|address| address.open = open);
         };
         view! {
             <tbody class:open=is_open>
@@ -362,6 +388,7 @@ impl EdgesState {
                     <td class="num">{text(|edge| overhead(edge, |sample| format::duration(sample.overhead_p50_ns)))}</td>
                     <td class="num strong">{text(|edge| overhead(edge, request_share))}</td>
                     <td class="num wide">{suggestion::cell(edge, self.period)}</td>
+                    <td class="wide">{policy}</td>
                 </tr>
                 {move || is_open.get().then(|| detail::row(edge, self.period))}
             </tbody>

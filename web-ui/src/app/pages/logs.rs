@@ -7,21 +7,22 @@ use std::time::Duration;
 
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::logs::{LogLine, LogPage, LogQuery, Severity};
+use cleave_protocol::api::logs::{LogLine, LogPage, Severity};
 use cleave_protocol::api::problem::Problem;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
+use crate::app::address::Address;
+use crate::app::components::controls::{self, Choice, choice};
 use crate::app::components::hold::Hold;
 use crate::app::components::prose::with_code;
 use crate::app::components::{async_state, badges, log_lines, period_fields};
-use crate::app::live::{FetchState, fetch_on_connect, follow, live, store_result};
-use crate::app::navigation::navigation;
+use crate::app::live::{FetchState, clear_on_change, fetch_on_connect, follow, live, store_result};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::while_shown;
 use crate::app::{api, shell};
 use crate::format;
-use crate::period::Period;
+use crate::log_search::LogSearch;
 use crate::route::Route;
 
 /// Number of lines that are fetched at once.
@@ -36,7 +37,7 @@ const SCROLL_THRESHOLD: f64 = 48.0;
 /// State of the page.
 #[derive(Clone, Copy)]
 struct LogState {
-    query: Memo<LogQuery>,
+    address: Address<LogSearch>,
     /// In the order of arrival, the last first.
     lines: RwSignal<FetchState<Vec<LogLine>>>,
     /// Number of a line after which new ones follow.
@@ -51,15 +52,13 @@ struct LogState {
 
 pub fn page() -> AnyView {
     shell::set_title("Logs");
-    let route = navigation().route;
-    let query = Memo::new(move |previous: Option<&LogQuery>| {
-        route.with(|route| match route {
-            Route::Logs(query) => query.clone(),
-            _ => previous.cloned().unwrap_or_default(),
-        })
-    });
+    let read = |route| match route {
+        Route::Logs(search) => Some(search),
+        _ => None,
+    };
+    let address = Address::new(read, Route::Logs);
     let state = LogState {
-        query,
+        address,
         lines: RwSignal::new(FetchState::Loading),
         after: StoredValue::new(0),
         older: RwSignal::new(None),
@@ -67,8 +66,9 @@ pub fn page() -> AnyView {
         hold: Hold::new(),
         is_polling: StoredValue::new(false),
     };
+    clear_on_change(address.state, state.lines);
     fetch_on_connect(move || {
-        follow(query);
+        follow(address.state);
         state.fetch();
     });
     while_shown::repeat(POLL_INTERVAL, move || state.poll());
@@ -79,7 +79,7 @@ pub fn page() -> AnyView {
     ));
     view! {
         {badges::page_header(|| "Logs", subtitle, pause_button(state))}
-        {filters(state)}
+        {filters(address)}
         <section class="card" aria-label="Log lines">
             {state.hold.frame(async_state::list(state.lines, move || state.fetch(), move || empty(state), move || list(state)))}
         </section>
@@ -90,10 +90,11 @@ pub fn page() -> AnyView {
 impl LogState {
     /// Requests lines with the current filters. Returns `None` if these have changed meanwhile, or the page was closed.
     async fn request(self, cursor: Option<(&'static str, String)>) -> Option<Result<LogPage, Problem>> {
-        let asked = self.query.try_get_untracked()?;
-        let logs = endpoints::LOGS.query(&asked).with("limit", PAGE_LINES);
+        let asked = self.address.state.try_get_untracked()?;
+        let query = asked.query(js_sys::Date::now() as u64);
+        let logs = endpoints::LOGS.query(&query).with("limit", PAGE_LINES);
         let response = api::fetch(&logs.with_all(cursor.as_slice())).await;
-        (self.query.try_get_untracked()? == asked).then_some(response)
+        (self.address.state.try_get_untracked()? == asked).then_some(response)
     }
 
     /// Fetches the newest lines and replaces the list.
@@ -140,6 +141,7 @@ impl LogState {
                 return;
             }
             self.after.set_value(page.newest);
+            self.drop_expired();
             if !page.items.is_empty() {
                 self.lines.update(|lines| {
                     if let FetchState::Ready(lines) = lines {
@@ -151,6 +153,23 @@ impl LogState {
                     }
                 });
             }
+        });
+    }
+
+    /// Removes the lines that have left a period that ends now.
+    fn drop_expired(self) {
+        let period = self.address.state.with_untracked(|search| search.period);
+        let (Some(from_ms), _) = period.range(js_sys::Date::now() as u64) else {
+            return;
+        };
+
+        self.lines.maybe_update(|lines| {
+            let FetchState::Ready(lines) = lines else {
+                return false;
+            };
+            let count = lines.len();
+            lines.retain(|line| line.record.unix_ns / 1_000_000 >= from_ms);
+            lines.len() < count
         });
     }
 
@@ -173,13 +192,6 @@ impl LogState {
             });
         });
     }
-
-    /// Changes the filters in the address.
-    fn filter(self, change: impl FnOnce(&mut LogQuery)) {
-        let mut query = self.query.get_untracked();
-        change(&mut query);
-        navigation().replace(&Route::Logs(query));
-    }
 }
 
 fn pause_button(state: LogState) -> AnyView {
@@ -191,99 +203,68 @@ fn pause_button(state: LogState) -> AnyView {
     })
 }
 
-/// Returns the handlers to choose from, with the selected one marked.
-fn handler_options(state: LogState) -> AnyView {
-    let live = live();
-    let selected = Memo::new(move |_| state.query.with(|query| query.handler.clone()));
-    let names = move || {
-        let mut names: Vec<HandlerName> = live.handlers.map_items(|handler| handler.name.clone());
-        // A handler that no longer exists can still have lines.
-        names.extend(selected.get().filter(|name| !names.contains(name)));
-        names
-    };
-    let option = move |name: HandlerName| {
-        let text = name.to_string();
-        let is_selected = move || selected.with(|selected| selected.as_ref() == Some(&name));
-        view! { <option value=text.clone() selected=is_selected>{text.clone()}</option> }
-    };
-    view! { <For each=names key=Clone::clone children=option /> }.into_any()
-}
+fn filters(address: Address<LogSearch>) -> AnyView {
+    let text = address.bind(|search| search.q.clone(), |search, text| search.q = text);
+    let handler = address.bind(
+        |search| {
+            search
+                .handler
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default()
+        },
+        |search, name: String| search.handler = HandlerName::parse_traced(&name).ok(),
+    );
+    let level = address.bind(
+        |search| search.level.map_or("", |level| level.as_str()).to_owned(),
+        |search, level: String| search.level = Severity::parse(&level),
+    );
+    let period = address.bind(|search| search.period, |search, period| search.period = period);
 
-fn filters(state: LogState) -> AnyView {
-    let levels = Severity::ALL.into_iter().skip(1).map(|level| {
-        let is_selected = move || state.query.with(|query| query.level == Some(level));
-        view! { <option value=level.as_str() selected=is_selected>{format!("{} and above", level.as_str())}</option> }
-    });
+    let live = live();
+    let handlers = move || {
+        let mut choices = vec![choice("", "All handlers")];
+        choices.extend(
+            live.handlers
+                .map_items(|handler| choice(handler.name.as_str(), handler.name.as_str())),
+        );
+        choices
+    };
+    let trace = move || {
+        let trace = address.state.with(|search| search.trace)?;
+        Some(view! {
+            <button class="chip closable" title="Show lines of all traces" on:click=move |_| address.edit(|search| search.trace = None)>
+                {format!("trace {trace} ✕")}
+            </button>
+        })
+    };
+
     view! {
         <div class="log-filters">
-            <input
-                type="search"
-                data-search=""
-                placeholder="Search the text"
-                aria-label="Search the text"
-                maxlength="1000"
-                prop:value=move || state.query.with(|query| query.q.clone().unwrap_or_default())
-                on:change=move |event| {
-                    let text = event_target_value(&event);
-                    state.filter(|query| query.q = (!text.trim().is_empty()).then_some(text));
-                }
-            />
-            <select
-                aria-label="Handler"
-                data-filter="handler"
-                on:change=move |event| {
-                    let name = HandlerName::parse(&event_target_value(&event)).ok();
-                    state.filter(|query| query.handler = name);
-                }
-            >
-                <option value="" selected=move || state.query.with(|query| query.handler.is_none())>"All handlers"</option>
-                {handler_options(state)}
-            </select>
-            <select
-                aria-label="Level"
-                data-filter="level"
-                on:change=move |event| {
-                    let level = Severity::parse(&event_target_value(&event));
-                    state.filter(|query| query.level = level);
-                }
-            >
-                <option value="" selected=move || state.query.with(|query| query.level.is_none())>"All levels"</option>
-                {levels.collect_view()}
-            </select>
-            {period(state)}
-            {move || state.query.with(|query| query.trace).map(|trace| view! {
-                <button class="chip closable" title="Show lines of all traces" on:click=move |_| state.filter(|query| query.trace = None)>
-                    {format!("trace {trace} ✕")}
-                </button>
-            })}
+            {controls::search_field("q", "Search the text", text)}
+            {controls::select("handler", "Handler", handler, handlers)}
+            {controls::select("level", "Level", level, levels)}
+            {period_fields::fields(period, "At any time")}
+            {trace}
         </div>
     }
     .into_any()
 }
 
-/// Returns the fields for the time. The address has the two ends, so that a link shows the same lines later.
-fn period(state: LogState) -> AnyView {
-    // The last choice, with the ends that it had at that moment.
-    let chosen = StoredValue::new((Period::Newest, (None, None)));
-    let shown = Memo::new(move |_| {
-        match (
-            state.query.with(|query| (query.from, query.to)),
-            chosen.get_value(),
-        ) {
-            (ends, (period, of_choice)) if ends == of_choice => period,
-            ((None, None), _) => Period::Newest,
-            ((from, to), _) => Period::Between(from, to),
-        }
-    });
-    period_fields::fields(shown, "At any time", move |period| {
-        let ends = period.range(js_sys::Date::now() as u64);
-        chosen.set_value((period, ends));
-        state.filter(|query| (query.from, query.to) = ends);
-    })
+fn levels() -> Vec<Choice> {
+    let mut choices = vec![choice("", "All levels")];
+    for level in Severity::ALL.into_iter().skip(1) {
+        choices.push(choice(level.as_str(), format!("{} and above", level.as_str())));
+    }
+    choices
 }
 
 fn empty(state: LogState) -> AnyView {
-    if state.query.with_untracked(|query| *query == LogQuery::default()) {
+    if state
+        .address
+        .state
+        .with_untracked(|search| *search == LogSearch::default())
+    {
         return async_state::empty(
             "No log lines yet",
             "Lines appear here when a handler uses wasi:logging or prints to stdout or stderr.",

@@ -19,7 +19,7 @@ mod measurement;
 mod menu;
 mod placement_change;
 mod placement_toggle;
-mod policies;
+pub mod policies;
 mod request_form;
 mod side_panel;
 mod traffic;
@@ -43,11 +43,12 @@ use self::placement_toggle::PlacementToggle;
 pub use self::traffic::LastChange;
 use self::traffic::Traffic;
 use super::handler::canary::Canaries;
+use crate::app::address::Address;
 use crate::app::components::first_handler::first_handler;
 use crate::app::components::{async_state, badges};
 use crate::app::files::files;
 use crate::app::live::{FetchState, Live, follow, live, store_result};
-use crate::app::navigation::{Navigation, is_remote, navigation};
+use crate::app::navigation::is_remote;
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::version::Version;
 use crate::app::{api, shell};
@@ -65,8 +66,7 @@ const WIDTH_STEP: f64 = 8.0;
 #[derive(Clone, Copy)]
 pub struct MapState {
     live: Live,
-    navigation: Navigation,
-    address: Memo<MapUrl>,
+    address: Address<MapUrl>,
     /// Selected moment, in ms since the Unix epoch. `None` shows live data.
     shown_unix_ms: RwSignal<Option<u64>>,
     history: RwSignal<FetchState<History>>,
@@ -104,6 +104,14 @@ pub fn page() -> AnyView {
         }
     })
     .into_any()
+}
+
+fn address() -> Address<MapUrl> {
+    let read = |route| match route {
+        Route::Map(address) => Some(address),
+        _ => None,
+    };
+    Address::new(read, Route::Map)
 }
 
 fn handlers_page(services: ExternalState) -> AnyView {
@@ -158,11 +166,8 @@ fn handlers_page(services: ExternalState) -> AnyView {
 impl MapState {
     fn start() -> Self {
         let live = live();
-        let navigation = navigation();
-        let address = Memo::new(move |_| match navigation.route.get() {
-            Route::Map(address) => address,
-            _ => MapUrl::default(),
-        });
+        let bound = address();
+        let address = bound.state;
         let at = RwSignal::new(address.get_untracked().at_unix_ms);
         let named = Memo::new(move |_| address.with(|address| address.at_unix_ms));
         Effect::new(move |_| at.set(named.get()));
@@ -186,8 +191,7 @@ impl MapState {
             Memo::new(move |_| change.is_active() || address.with(|address| address.change.is_some()));
         let view = Self {
             live,
-            navigation,
-            address,
+            address: bound,
             shown_unix_ms: at,
             history,
             edges,
@@ -211,13 +215,6 @@ impl MapState {
 
     fn is_hidden(self, handler: &HandlerName) -> bool {
         self.hidden.with(|hidden| hidden.contains(handler))
-    }
-
-    /// Changes the state in the address without a history entry.
-    fn edit_address(self, change: impl FnOnce(&mut MapUrl)) {
-        let mut address = self.address.get_untracked();
-        change(&mut address);
-        self.navigation.replace(&Route::Map(address));
     }
 
     /// Requests a new layout when the placement, the edges or the query change.
@@ -297,7 +294,14 @@ impl MapState {
             let layout = api::fetch(&path).await;
             // Another request may have followed, or the page may have been closed.
             if self.layout_version.is_current(version) {
-                store_result(self.fetched_layout, layout);
+                // After a failure, only the layout of the same moment and the same handlers can stay.
+                let is_same =
+                    |drawn: &MapQuery| (drawn.at_unix_ms, &drawn.hidden) == (query.at_unix_ms, &query.hidden);
+                if untrack(|| self.layout_query.is_some_and(is_same)) {
+                    store_result(self.fetched_layout, layout);
+                } else {
+                    self.fetched_layout.set(layout.into());
+                }
                 self.layout_query.set(Some(query));
             }
         });

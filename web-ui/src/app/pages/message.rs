@@ -6,6 +6,8 @@ mod content;
 mod edit;
 mod history;
 
+use std::time::Duration;
+
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::problem::Problem;
 use cleave_protocol::api::queues::{Message, MessageDetail, MessageEdit, MessageSelector, MessageState};
@@ -21,11 +23,14 @@ use crate::app::components::{async_state, badges, confirm, prose};
 use crate::app::live::{FetchState, follow, live, store_result};
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
-use crate::app::{api, shell};
+use crate::app::{api, shell, while_shown};
 use crate::format;
 use crate::message_search::MessageSearch;
 use crate::route::Route;
 use crate::waterfall::short_name;
+
+/// Interval between requests for the message. No counter of its queue changes when a processed message is deleted.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// State of the page.
 #[derive(Clone, Copy)]
@@ -57,10 +62,20 @@ pub fn page(name: QueueName, id: i64) -> AnyView {
         live.reconnects.track();
         page.fetch();
     });
+    while_shown::repeat(CHECK_INTERVAL, move || {
+        let is_done = untrack(|| page.message(|message| message.state)) == Some(MessageState::Done);
+        if is_done && !page.is_gone.get_untracked() && !document().hidden() {
+            page.check_existence();
+        }
+    });
+    let gone = move || {
+        let is_shown = page.is_gone.get() && page.detail.is_some();
+        is_shown.then(|| async_state::gone("This message was deleted. The page shows its last state."))
+    };
     let queue = Route::Queue(name.clone(), MessageSearch::default()).path();
     let state = move || {
         if page.is_gone.get() {
-            page.message(|_| " · deleted; this is its last state".to_owned())
+            page.message(|_| " · deleted".to_owned())
         } else {
             page.message(state_text)
         }
@@ -69,14 +84,16 @@ pub fn page(name: QueueName, id: i64) -> AnyView {
     view! {
         {badges::page_header(format!("Message {id}"), about, actions(page))}
         <p class="small bad" role="alert">{prose::changing(move || page.error.get())}</p>
+        {gone}
         {async_state::single(page.detail, move || page.fetch(), move || body(page))}
     }
     .into_any()
 }
 
 fn body(page: MessagePage) -> AnyView {
+    let is_editing = Memo::new(move |_| page.is_editing.get() && !page.is_gone.get());
     let main = move || {
-        if page.is_editing.get() { edit::form(page) } else { content::card(page) }
+        if is_editing.get() { edit::form(page) } else { content::card(page) }
     };
     view! {
         {facts(page)}
@@ -206,6 +223,16 @@ impl MessagePage {
             // The page may have been closed.
             if self.is_gone.try_set(is_missing).is_none() {
                 store_result(self.detail, response);
+            }
+        });
+    }
+
+    /// Notices a deletion, and leaves the content as it is.
+    fn check_existence(self) {
+        let path = endpoints::MESSAGE.at(self.name.get_value()).at(self.id);
+        spawn_local(async move {
+            if api::is_missing(&path).await {
+                self.is_gone.try_set(true);
             }
         });
     }

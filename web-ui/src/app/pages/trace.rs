@@ -15,6 +15,7 @@ mod nine_steps;
 mod replay;
 mod sequence;
 mod state;
+mod suggestions;
 mod toolbar;
 mod typical;
 
@@ -46,6 +47,8 @@ use crate::{format, headlines, waterfall};
 const RETRY_DELAYS_MS: [u64; 4] = [400, 800, 1_600, 3_200];
 /// Age from which a trace counts as complete. Nodes send their spans in batches.
 const SETTLE_MS: u64 = 4_000;
+/// Interval between checks whether the trace still exists. No event tells of a deletion.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of columns of the minimap.
 const OVERVIEW_COLUMNS: u32 = 512;
 
@@ -64,6 +67,7 @@ pub fn page(id: TraceId) -> AnyView {
             fetch(state, RETRY_DELAYS_MS.len());
         }
     });
+    while_shown::repeat(CHECK_INTERVAL, move || check_existence(state));
     while_shown::listen(ev::keydown, move |event| {
         if !keyboard::should_ignore_key(&event) && chart::handle_key(state, &event) {
             event.prevent_default();
@@ -119,6 +123,20 @@ fn fetch(state: TraceState, attempt: usize) {
             }
         }
         apply_response(state, known, head, result);
+    });
+}
+
+/// Notices that a loaded trace was deleted.
+fn check_existence(state: TraceState) {
+    if untrack(|| state.head.is_none() || state.is_deleted.get()) || document().hidden() {
+        return;
+    }
+
+    let path = endpoints::TRACE_ROWS.at(state.id).with("count", 1);
+    spawn_local(async move {
+        if api::is_missing(&path).await {
+            state.is_deleted.try_set(true);
+        }
     });
 }
 
@@ -178,13 +196,8 @@ fn body(state: TraceState) -> AnyView {
         })
     };
     let gone = move || {
-        state.is_deleted.get().then(|| {
-            view! {
-                <p class="trouble" role="status" data-finding="gone">
-                    "This trace has expired and was deleted. What was already loaded is still shown."
-                </p>
-            }
-        })
+        let text = "This trace has expired and was deleted. What was already loaded is still shown.";
+        state.is_deleted.get().then(|| async_state::gone(text))
     };
     let mode = Memo::new(move |_| state.view.with(|view| view.mode));
     let has_selection = Memo::new(move |_| state.selected.get().is_some());

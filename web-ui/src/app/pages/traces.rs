@@ -23,11 +23,11 @@ use cleave_protocol::api::search::{SearchCoverage, SearchSummary};
 use cleave_protocol::api::traces::{TraceQuery, TraceSummary};
 use leptos::prelude::*;
 
+use crate::app::address::Address;
 use crate::app::components::hold::Hold;
 use crate::app::components::{async_state, badges};
 use crate::app::files::files;
 use crate::app::live::{FetchState, Live, live};
-use crate::app::navigation::{Navigation, navigation};
 use crate::app::optional::OptionalSignal;
 use crate::app::shell::{self, time_context};
 use crate::app::version::Version;
@@ -62,7 +62,7 @@ pub struct TracesState {
     pub charts_query: RwSignal<Option<TraceQuery>>,
     pub selected: RwSignal<Vec<SelectedTrace>>,
     hold: Hold,
-    navigation: Navigation,
+    address: Address<TraceQuery>,
     /// Incremented with each search. Responses to earlier searches are ignored.
     search_version: Version,
     /// Traces that finish while the first page is fetched.
@@ -76,27 +76,25 @@ pub struct TracesState {
 pub fn page() -> AnyView {
     shell::set_title("Traces");
     let live = live();
-    let navigation = navigation();
+    let read = |route| match route {
+        Route::Traces(query) => Some(query),
+        _ => None,
+    };
+    let address = Address::new(read, Route::Traces);
     let traces = TracesState {
-        query: Memo::new(move |_| match navigation.route.get() {
-            Route::Traces(query) => query,
-            _ => TraceQuery::default(),
-        }),
+        query: address.state,
         list: RwSignal::new(FetchState::Loading),
         next: RwSignal::new(None),
         summary: RwSignal::new(None),
         is_loading: RwSignal::new(false),
-        paused: RwSignal::new(navigation.route.with_untracked(|route| match route {
-            Route::Traces(query) => Pause::initial(query),
-            _ => None,
-        })),
+        paused: RwSignal::new(address.state.with_untracked(Pause::initial)),
         new_count: RwSignal::new(0),
         heatmap: RwSignal::new(None),
         facets: RwSignal::new(None),
         charts_query: RwSignal::new(None),
         selected: RwSignal::new(Vec::new()),
         hold: Hold::new(),
-        navigation,
+        address,
         search_version: Version::default(),
         backlog: StoredValue::new(Backlog::default()),
         is_outdated: StoredValue::new(false),
@@ -214,9 +212,14 @@ impl TracesState {
         self.charts_query.with(|of| of.as_ref() != Some(&query))
     }
 
+    /// Returns true if the search has failed, so that neither a heat map nor facets will arrive.
+    fn has_failed(self) -> bool {
+        self.list.with(|list| matches!(list, FetchState::Failed(_)))
+    }
+
     /// Starts a search and adds a history entry.
     pub fn search(self, query: TraceQuery) {
-        self.navigation.push(&Route::Traces(query));
+        self.address.edit(|shown| *shown = query);
     }
 
     /// Returns true while the node has not searched all traces yet.

@@ -38,7 +38,7 @@ pub fn card() -> AnyView {
 }
 
 fn row(change: &BeforeAfter) -> AnyView {
-    let href = Route::Compare(change.before.clone(), change.after.clone()).path();
+    let href = Route::compare(change.before.clone(), change.after.clone()).path();
     view! {
         <li>
             <span class="num faint">{shell::time_of_day(change.unix_ms)}</span> " "

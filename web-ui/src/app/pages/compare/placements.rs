@@ -25,7 +25,7 @@ pub fn card() -> AnyView {
         let _ = traced.try_set(Some(found));
     });
     let link = |split: &&'static str| {
-        let href = Route::Compare("placement=together".to_owned(), format!("placement={split}")).path();
+        let href = Route::compare("placement=together".to_owned(), format!("placement={split}")).path();
         view! { <a class="btn small go" data-action="compare-placements" href=href>"Together against " {*split}</a> }
     };
     let body = move || {

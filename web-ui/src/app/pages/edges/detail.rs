@@ -8,8 +8,11 @@ use leptos::prelude::*;
 
 use super::suggestion::map_link;
 use crate::app::components::activity::activity_of_edge;
+use crate::app::components::deleted_handler::deleted_handler;
 use crate::app::components::table::{self, Column};
+use crate::app::live::live;
 use crate::app::optional::OptionalSignal;
+use crate::app::pages::map::policies;
 use crate::edge_costs::{self, SuggestedChange};
 use crate::edge_id::EdgeId;
 use crate::format;
@@ -59,11 +62,15 @@ pub fn row(edge: Memo<Option<EdgeCost>>, period: Memo<Period>) -> AnyView {
         let edge = edge.as_ref()?;
         Some(activity(edge, period.get_untracked()))
     });
+    let id = edge.with_untracked(|edge| edge.as_ref().map(EdgeId::from));
+    let policy = id.clone().map(|id| policies::of_edge(live(), id));
+    let deleted = id.map(|id| deleted_handler(live(), vec![id.caller, id.callee]));
     view! {
-        <tr class="costs-open"><td colspan="10">
+        <tr class="costs-open"><td colspan="11">
             <div class="costs-detail">
+                {deleted}
                 <div>{part(stages)}</div>
-                <div class="stack">{part(transport_costs)} {queue_note(edge)} {links(edge, period)}</div>
+                <div class="stack">{part(transport_costs)} {queue_note(edge)} {policy} {links(edge, period)}</div>
             </div>
             {activity}
         </td></tr>

@@ -17,6 +17,8 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use serde_json::Value;
 
+use crate::app::address::Address;
+use crate::app::components::controls::{self, choice};
 use crate::app::components::form::{self, Form};
 use crate::app::components::{badges, prose, value};
 use crate::app::live::live;
@@ -34,6 +36,8 @@ const RECORDED_MAX: u32 = 10;
 /// Function that can be called.
 #[derive(Clone)]
 struct Callable {
+    /// Name in the list and in the address: `currency.convert`.
+    name: String,
     interface: String,
     function: String,
     params: Vec<WitMember>,
@@ -52,6 +56,9 @@ enum CallState {
 struct CallForm {
     handler: StoredValue<HandlerName>,
     callables: StoredValue<Vec<Callable>>,
+    /// Name of the function, or none for the first.
+    address: Address<Option<String>>,
+    /// Index of the function that the form is built for.
     selected: RwSignal<usize>,
     params: StoredValue<Vec<WitMember>>,
     form: Form,
@@ -66,14 +73,19 @@ struct CallForm {
 /// Returns the card, or nothing if the handler has no callable function.
 pub fn card(handler: &HandlerName, interfaces: &Arc<Vec<Interface>>) -> AnyView {
     let all = callables(interfaces);
-    let Some(first) = all.first().cloned() else {
+    let address = function_in_address(handler.clone());
+    let index = address
+        .state
+        .with_untracked(|name| index_of(&all, name.as_deref()));
+    let Some(first) = all.get(index).cloned() else {
         return ().into_any();
     };
     let draft = model::initial_parts(&first.params);
     let caller = CallForm {
         handler: StoredValue::new(handler.clone()),
         callables: StoredValue::new(all),
-        selected: RwSignal::new(0),
+        address,
+        selected: RwSignal::new(index),
         params: StoredValue::new(first.params),
         form: Form::new(draft),
         json: RwSignal::new(String::new()),
@@ -82,6 +94,13 @@ pub fn card(handler: &HandlerName, interfaces: &Arc<Vec<Interface>>) -> AnyView 
         messages: RwSignal::new(Vec::new()),
         recorded_calls: RwSignal::new(Vec::new()),
     };
+    Effect::new(move |_| {
+        let name = address.state.get();
+        let index = caller.callables.with_value(|all| index_of(all, name.as_deref()));
+        if index != caller.selected.get_untracked() {
+            untrack(|| caller.select(index));
+        }
+    });
     // Updates the JSON and the errors when the form changes.
     Effect::new(move |_| {
         let draft = caller.form.draft.get();
@@ -99,13 +118,46 @@ pub fn card(handler: &HandlerName, interfaces: &Arc<Vec<Interface>>) -> AnyView 
     caller.view()
 }
 
+fn function_in_address(handler: HandlerName) -> Address<Option<String>> {
+    let read = |route| match route {
+        Route::Handler(_) => Some(None),
+        Route::Function(_, function) => Some(Some(function)),
+        _ => None,
+    };
+    Address::new(read, move |function| match function {
+        Some(function) => Route::Function(handler.clone(), function),
+        None => Route::Handler(handler.clone()),
+    })
+}
+
+/// Returns the index of a function, or that of the first if this version has none of that name.
+fn index_of(all: &[Callable], name: Option<&str>) -> usize {
+    let index = all.iter().position(|each| Some(each.name.as_str()) == name);
+    index.unwrap_or_default()
+}
+
+/// Returns `currency` for `shop:currency/currency@0.1.0`.
+fn short_name(interface: &str) -> &str {
+    let name = interface.rsplit('/').next().unwrap_or_default();
+    name.split('@').next().unwrap_or_default()
+}
+
 fn callables(interfaces: &[Interface]) -> Vec<Callable> {
     let exports = interfaces
         .iter()
         .filter(|interface| interface.side == Side::Export);
     exports
+        .clone()
         .flat_map(|at| {
-            at.functions.iter().map(|function| Callable {
+            let short = short_name(&at.name);
+            let is_unique = exports
+                .clone()
+                .filter(|other| short_name(&other.name) == short)
+                .count()
+                == 1;
+            let prefix = if is_unique { short } else { at.name.as_str() };
+            at.functions.iter().map(move |function| Callable {
+                name: format!("{prefix}.{}", function.name),
                 interface: at.name.clone(),
                 function: function.name.clone(),
                 params: wit_type::params(interfaces, at, function),
@@ -119,44 +171,46 @@ fn callables(interfaces: &[Interface]) -> Vec<Callable> {
 
 impl CallForm {
     fn view(self) -> AnyView {
-        let options = self.callables.with_value(|all| {
-            let option = |(index, each): (usize, &Callable)| {
-                let name = each
-                    .interface
-                    .rsplit('/')
-                    .next()
-                    .unwrap_or_default()
-                    .split('@')
-                    .next()
-                    .unwrap_or_default();
-                view! { <option value=index.to_string()>{format!("{name}.{}", each.function)}</option> }
-            };
-            all.iter().enumerate().map(option).collect::<Vec<_>>()
-        });
+        let name_of = move |name: &Option<String>| {
+            self.callables.with_value(|all| {
+                let callable = all.get(index_of(all, name.as_deref()));
+                callable.map(|callable| callable.name.clone()).unwrap_or_default()
+            })
+        };
+        let function = self.address.bind(name_of, |name, chosen| *name = Some(chosen));
+        let functions = move || {
+            self.callables
+                .with_value(|all| Vec::from_iter(all.iter().map(|each| choice(&each.name, &each.name))))
+        };
         let none = move || {
             self.form.revision.track();
             self.params
                 .with_value(Vec::is_empty)
                 .then(|| view! { <p class="small soft">"No parameters."</p> })
         };
-        let blocked =
-            move || self.form.errors.with(|errors| !errors.is_empty()) || self.json_error.get().is_some();
+        let obstacle = Memo::new(move |_| {
+            let has_invalid_json = self.json_error.with(Option::is_some);
+            self.form
+                .errors
+                .with(|errors| model::obstacle(errors, has_invalid_json))
+        });
         let waiting = move || self.state.with(|response| matches!(response, CallState::Pending));
         view! {
             <section class="card caller" aria-label="Try it" data-caller="">
                 <div class="card-head">
                     <h2>"Try it"</h2>
                     <label class="small soft">"Function "
-                        <select data-call="function" on:change=move |event| self.select(&event_target_value(&event))>{options}</select>
+                        {controls::select("function", "Function", function, functions)}
                     </label>
                 </div>
                 <div class="caller-sides">
                     <form class="fields" data-call="form" on:submit=move |event| { event.prevent_default(); self.call() }>
                         {form::fields(self.form, self.params)}{none}
                         <p class="buttons">
-                            <button class="btn go" type="submit" data-action="call" disabled=move || blocked() || waiting()>"Call"</button>
+                            <button class="btn go" type="submit" data-action="call" aria-describedby="call-obstacle" disabled=move || obstacle.with(Option::is_some) || waiting()>"Call"</button>
                             <button class="btn" type="button" on:click=move |_| self.reset()>"Clear"</button>
                         </p>
+                        <p class="small bad" id="call-obstacle">{prose::changing(move || obstacle.get())}</p>
                         <p class="small soft">"Traces and edges name the caller "<code>"cli"</code>", as for every call by hand: from this page, a terminal or the API."</p>
                     </form>
                     <div class="caller-json">
@@ -178,8 +232,8 @@ impl CallForm {
         self.callables.with_value(|all| all.get(chosen).cloned())
     }
 
-    fn select(self, index: &str) {
-        self.selected.set(index.parse().unwrap_or_default());
+    fn select(self, index: usize) {
+        self.selected.set(index);
         if let Some(callable) = self.selected_callable() {
             self.params.set_value(callable.params);
         }

@@ -2,7 +2,7 @@
 
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::logs::{LogLine, LogQuery};
+use cleave_protocol::api::logs::LogLine;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
@@ -10,6 +10,7 @@ use crate::app::api;
 use crate::app::components::{async_state, log_lines};
 use crate::app::live::{FetchState, fetch_on_connect, store_result};
 use crate::app::optional::ListSignal;
+use crate::log_search::LogSearch;
 use crate::route::Route;
 
 const LINES: u32 = 50;
@@ -18,9 +19,9 @@ const LINES: u32 = 50;
 pub fn card(name: &HandlerName) -> AnyView {
     let lines: RwSignal<FetchState<Vec<LogLine>>> = RwSignal::new(FetchState::Loading);
     let path = StoredValue::new(endpoints::HANDLER_LOGS.at(name).with("limit", LINES));
-    let all = Route::Logs(LogQuery {
+    let all = Route::Logs(LogSearch {
         handler: Some(name.clone()),
-        ..LogQuery::default()
+        ..LogSearch::default()
     });
     let read = move || {
         let path = path.get_value();

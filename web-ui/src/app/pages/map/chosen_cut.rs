@@ -108,7 +108,7 @@ fn without_cut(view: MapState, run: u32, reason: &str) -> AnyView {
 
 fn other_buttons(view: MapState, run: u32) -> AnyView {
     let close = move |_| {
-        view.edit_address(|address| address.cut_of_run = None);
+        view.address.edit(|address| address.cut_of_run = None);
         focus(".map-controls button:enabled");
     };
     view! {

@@ -53,7 +53,10 @@ pub fn drawing(view: MapState) -> AnyView {
             // A handler that is shown again gets its box with the next layout.
             let boxes = layout.handlers.iter().filter(|handler| handler.rect.w > 0.0);
             let names = boxes.map(|handler| &handler.name);
-            names.filter(|name| !view.is_hidden(name)).cloned().collect()
+            let mut names: Vec<_> = names.filter(|name| !view.is_hidden(name)).cloned().collect();
+            // The order does not depend on the placement, because an element that is reordered loses the focus.
+            names.sort();
+            names
         })
     };
     let height = move || format!("{:.0}px", read(&|layout| layout.height));
@@ -65,7 +68,8 @@ pub fn drawing(view: MapState) -> AnyView {
             .is_some_and(|drag| drag.change.as_ref().is_some_and(|change| change.target.is_none()))
     };
     let edges = edge_layer(view);
-    let rect_of = move |name: &HandlerName| handler_rect(view, name);
+    let on_drop = Callback::new(move |change| placement_change::apply_move(view, change));
+    let area = DragArea::new(view.change.drag, view.layout, on_drop);
     view! {
         <div class="map-frame" node_ref=frame>
             <div
@@ -82,10 +86,10 @@ pub fn drawing(view: MapState) -> AnyView {
                 <For each=machines key=Clone::clone children=move |name| machine::machine_box(view, name) />
                 <For each=nodes key=Clone::clone children=move |name| node::node_box(view, name) />
                 {edges.lines()}
-                <For each=handlers key=Clone::clone children=move |name| handler_box(view, name) />
+                <For each=handlers key=Clone::clone children=move |name| handler_box(view, area, name) />
                 {external::boxes(view)}
                 {edges.labels()}
-                {menu::menu(view, rect_of)}
+                {menu::menu(view)}
             </div>
         </div>
         {edges.list()}
@@ -173,16 +177,11 @@ pub(super) fn placed(rect: Memo<Rect>) -> AnyAttribute {
         .into_any_attr()
 }
 
-fn handler_box(view: MapState, name: HandlerName) -> AnyView {
+fn handler_box(view: MapState, area: DragArea, name: HandlerName) -> AnyView {
     let live = view.live;
     let issues = view.health_issues;
     let wanted = name.clone();
     let at = Memo::new(move |_| handler_rect(view, &wanted));
-    let area = DragArea {
-        state: view.change.drag,
-        layout: view.layout,
-        on_drop: Callback::new(move |change| placement_change::apply_move(view, change)),
-    };
     let drag = HandlerDrag::new(area, name.clone());
     let (rect, is_dragged) = drag.follow(at);
     let begin = move |event| {

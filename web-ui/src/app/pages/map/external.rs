@@ -14,11 +14,11 @@ use cleave_protocol::api::predictions::Prediction;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
+use crate::app::address::Address;
 use crate::app::api;
 use crate::app::components::{async_state, badges, external_edges, period_fields};
 use crate::app::files::files;
 use crate::app::live::{FetchState, fetch_repeatedly, follow, live, store_result};
-use crate::app::navigation::{Navigation, navigation};
 use crate::app::optional::OptionalSignal;
 use crate::app::version::Version;
 use crate::external::plan::Plan;
@@ -32,8 +32,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// State that the parts of this map share.
 #[derive(Clone, Copy)]
 pub struct ExternalState {
-    navigation: Navigation,
-    address: Memo<MapUrl>,
+    address: Address<MapUrl>,
     period: Memo<Period>,
     plan: Memo<Plan>,
     fetched: RwSignal<FetchState<ExternalEdges>>,
@@ -52,12 +51,7 @@ pub struct ExternalState {
 
 impl ExternalState {
     pub fn start() -> Self {
-        let navigation = navigation();
-        let address = Memo::new(move |previous: Option<&MapUrl>| match navigation.route.get() {
-            Route::Map(address) => address,
-            // Another page replaces this one, so nothing needs to be fetched.
-            _ => previous.cloned().unwrap_or_default(),
-        });
+        let address = super::address();
         let fetched: RwSignal<FetchState<ExternalEdges>> = RwSignal::new(FetchState::Loading);
         let edges = Memo::new(move |_| fetched.map(Clone::clone));
         let reloads = files().imports();
@@ -68,10 +62,9 @@ impl ExternalState {
                 .unwrap_or_else(|| previous.cloned().flatten())
         });
         let state = Self {
-            navigation,
             address,
-            period: Memo::new(move |_| address.with(|address| address.period)),
-            plan: Memo::new(move |_| address.with(|address| address.plan.clone())),
+            period: Memo::new(move |_| address.state.with(|address| address.period)),
+            plan: Memo::new(move |_| address.state.with(|address| address.plan.clone())),
             fetched,
             edges,
             has_services: Memo::new(move |_| {
@@ -169,13 +162,13 @@ impl ExternalState {
     fn route_of(self, plan: Plan) -> Route {
         Route::Map(MapUrl {
             plan,
-            ..self.address.get()
+            ..self.address.state.get()
         })
     }
 
     /// Shows the prediction of a plan. The browser's back button undoes this.
     fn choose(self, plan: Plan) {
-        self.navigation.push(&untrack(|| self.route_of(plan)));
+        self.address.edit(|address| address.plan = plan);
     }
 
     fn title(self) -> String {
@@ -233,18 +226,10 @@ pub fn section(state: ExternalState) -> AnyView {
 }
 
 fn content(state: ExternalState) -> AnyView {
-    let choose_period = move |period| {
-        let address = MapUrl {
-            period,
-            ..state.address.get_untracked()
-        };
-        state.navigation.replace(&Route::Map(address));
-    };
-    // The fields are filled only once, so an import needs new ones.
-    let fields = move || {
-        state.reloads.track();
-        period_fields::fields(state.period, "All stored traces", choose_period)
-    };
+    let period = state.address.bind(
+        |address| address.period,
+        |address, period| address.period = period,
+    );
     let services = move || {
         if state.has_services.get() {
             map_and_predictions(state)
@@ -258,7 +243,7 @@ fn content(state: ExternalState) -> AnyView {
     };
     view! {
         <div data-external="">
-            {fields}
+            {period_fields::fields(period, "All stored traces")}
             {async_state::single(state.fetched, move || state.reload(), move || services.into_any())}
         </div>
     }

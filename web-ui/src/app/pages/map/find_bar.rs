@@ -10,6 +10,7 @@ use leptos::prelude::*;
 use super::MapState;
 use crate::app::focus;
 use crate::app::live::FetchState;
+use crate::app::navigation::Step;
 use crate::app::optional::OptionalSignal;
 use crate::format;
 use crate::map::find;
@@ -17,6 +18,7 @@ use crate::route::MapUrl;
 
 /// Maximum number of hidden handlers with a button of their own.
 const LISTED_MAX: usize = 8;
+const TYPING: Step = Step::Input("find");
 
 /// Returns the layout without the hidden handlers. They disappear at once; the next layout closes their gaps.
 pub fn visible_layout(
@@ -45,7 +47,7 @@ pub fn box_selector(handler: &HandlerName) -> String {
 
 /// Hides a handler, and moves the focus to the button that shows it again.
 pub fn hide(view: MapState, handler: HandlerName) {
-    view.edit_address(|address| {
+    view.address.edit(|address| {
         address.hidden.insert(handler);
     });
     // The button appears in the next frame.
@@ -72,7 +74,7 @@ pub fn bar(view: MapState) -> AnyView {
                     focus::focus(&box_selector(&best));
                 }
             }
-            "Escape" => view.edit_address(|address| address.find.clear()),
+            "Escape" => view.address.write(TYPING, |address| address.find.clear()),
             _ => return,
         }
         event.prevent_default();
@@ -87,10 +89,10 @@ pub fn bar(view: MapState) -> AnyView {
                 title="Enter selects the handler"
                 autocomplete="off"
                 maxlength="63"
-                prop:value=move || view.address.with(|address| address.find.clone())
+                prop:value=move || view.address.state.with(|address| address.find.clone())
                 on:input=move |event| {
                     let text = event_target_value(&event);
-                    view.edit_address(|address| address.find = text);
+                    view.address.write(TYPING, |address| address.find = text);
                 }
                 on:keydown=press
             />
@@ -104,7 +106,7 @@ pub fn bar(view: MapState) -> AnyView {
 
 /// Returns the number of matches.
 fn result(view: MapState) -> Option<String> {
-    let is_searching = view.address.with(|address| !address.find.trim().is_empty());
+    let is_searching = view.address.state.with(|address| !address.find.trim().is_empty());
     is_searching.then(|| match view.found.with(Vec::len) {
         0 => "no matches".to_owned(),
         count => format::plural(count as u64, "handler", "handlers"),
@@ -128,7 +130,7 @@ fn hide_others(view: MapState) -> AnyView {
     });
     let hide = move |_| {
         let others = untrack(|| other_handlers(view));
-        view.edit_address(|address| {
+        view.address.edit(|address| {
             address.hidden = others;
             address.find.clear();
         });
@@ -152,7 +154,7 @@ fn hidden(view: MapState) -> Option<AnyView> {
         let label = name.to_string();
         let title = format!("Show {name}");
         let show = move |_| {
-            view.edit_address(|address| {
+            view.address.edit(|address| {
                 address.hidden.remove(&name);
             });
         };
@@ -166,7 +168,7 @@ fn hidden(view: MapState) -> Option<AnyView> {
     Some(
         view! {
             <span class="small soft">"Hidden:"</span> {chips} <span class="small soft">{more}</span>
-            <button class="btn small" data-action="show-all" on:click=move |_| view.edit_address(|address| address.hidden.clear())>
+            <button class="btn small" data-action="show-all" on:click=move |_| view.address.edit(|address| address.hidden.clear())>
                 "Show all"
             </button>
         }

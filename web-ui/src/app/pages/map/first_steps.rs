@@ -58,6 +58,7 @@ impl FirstSteps {
                 (true, true) => Step::Measure,
             };
             view.address
+                .state
                 .with(|address| {
                     address.change.is_none() && address.cut_of_run.is_none() && !traffic.is_choosing()
                 })

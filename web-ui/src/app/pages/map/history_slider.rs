@@ -7,6 +7,7 @@ use leptos::prelude::*;
 use super::MapState;
 use crate::app::components::async_state;
 use crate::app::live::{FetchState, Live, fetch_into, follow};
+use crate::app::navigation::Step;
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::shell;
 use crate::app::while_shown;
@@ -99,7 +100,8 @@ fn shown_period(view: MapState) -> String {
 /// Shows a moment, or live data if `at` is `None`.
 pub fn show_moment(view: MapState, at: Option<u64>) {
     view.shown_unix_ms.set(at);
-    view.edit_address(|address| address.at_unix_ms = at);
+    let step = if at.is_some() { Step::Input("moment") } else { Step::Choice };
+    view.address.write(step, |address| address.at_unix_ms = at);
 }
 
 /// Returns the position of the slider. The last position stands for live data.

@@ -1,24 +1,19 @@
 //! Menu of a handler box. It offers the same moves as dragging, for keyboard and screen reader users, and hides the
 //! handler.
 
-use cleave_protocol::api::map::{MapLayout, Rect};
+use cleave_protocol::api::map::Rect;
 use cleave_protocol::{HandlerName, NodeName};
-use leptos::ev::KeyboardEvent;
-use leptos::html;
+use leptos::ev::MouseEvent;
 use leptos::prelude::*;
 
 use super::{MapState, find_bar, placement_change, side_panel};
 use crate::activity::Subject;
-use crate::app::focus;
-use crate::app::live::FetchState;
+use crate::app::components::menu::{Kind, Menu};
 use crate::app::optional::OptionalSignal;
 use crate::map::{Move, describe_move};
 
 /// Maximum number of nodes in the menu. Dragging reaches all nodes.
 const NODES_MAX: usize = 16;
-/// Width with a margin, in px. The style sheet sets 300 px.
-const MENU_WIDTH: f64 = 304.0;
-const ITEMS: &str = ".map-menu [role=menuitem]";
 
 /// Returns the button beside the box `name`, which shows `title`. `menu` has the box whose menu is open.
 pub fn button(
@@ -49,24 +44,9 @@ pub fn button(
 }
 
 /// Returns the open menu, below its box. New data changes only its texts and its position.
-pub fn menu(
-    view: MapState,
-    rect_of: impl Fn(&HandlerName) -> Rect + Copy + Send + Sync + 'static,
-) -> AnyView {
-    let open = move || {
-        let handler = view.change.menu.get()?;
-        let named = handler.clone();
-        let place = move || place_below(view.layout, rect_of(&named));
-        Some(list(view, handler, place))
-    };
+pub fn menu(view: MapState) -> AnyView {
+    let open = move || view.change.menu.get().map(|handler| list(view, handler));
     open.into_any()
-}
-
-/// Returns the position of the menu below a box. The menu stays within the map.
-pub fn place_below(layout: Memo<FetchState<MapLayout>>, rect: Rect) -> String {
-    let width = layout.map_or(0.0, |layout| layout.width);
-    let x = rect.x.min((width - MENU_WIDTH).max(0.0));
-    format!("translate({x:.1}px, {:.1}px)", rect.y + rect.h + 6.0)
 }
 
 /// Returns the possible moves: to a new node, and to each node of another handler.
@@ -116,15 +96,10 @@ fn possible_moves(view: MapState, handler: &HandlerName) -> Vec<(Move, String)> 
         .collect()
 }
 
-fn list(view: MapState, handler: HandlerName, place: impl Fn() -> String + Send + Sync + 'static) -> AnyView {
-    let name = handler.clone();
+fn list(view: MapState, handler: HandlerName) -> AnyView {
     let moved = handler.clone();
     let hidden = handler.clone();
     let moves = move || possible_moves(view, &moved);
-    let leave = move || {
-        view.change.menu.set(None);
-        focus::focus(&find_bar::box_selector(&name));
-    };
     let activity = side_panel::address(view, Subject::Handler(handler.clone()));
     let close = move |_| view.change.menu.set(None);
     let hide = move |_| {
@@ -136,46 +111,32 @@ fn list(view: MapState, handler: HandlerName, place: impl Fn() -> String + Send 
         <a role="menuitem" data-action="activity" data-in-place="" href=activity on:click=close><b>"Show activity"</b></a>
         <button role="menuitem" data-action="hide" on:click=hide><b>"Hide"</b></button>
     };
-    popup(handler.as_str(), place, leave, entries.into_any())
+    popup(
+        handler.as_str(),
+        find_bar::box_selector(&handler),
+        view.change.menu,
+        entries.into_any(),
+    )
 }
 
-/// Returns a menu that takes the focus. The arrow keys move within it, and Escape calls `leave`.
-pub fn popup(
-    title: &str,
-    place: impl Fn() -> String + Send + Sync + 'static,
-    leave: impl Fn() + 'static,
-    entries: AnyView,
-) -> AnyView {
-    let frame = NodeRef::<html::Div>::new();
-    Effect::new(move |_| {
-        if frame.get().is_some() {
-            focus::focus(ITEMS);
-        }
-    });
-    let key = move |event: KeyboardEvent| {
-        let by = match event.key().as_str() {
-            "ArrowDown" | "j" => 1,
-            "ArrowUp" | "k" => -1,
-            "Escape" | "Tab" => {
-                event.prevent_default();
-                leave();
-                return;
-            }
-            _ => return,
-        };
-        event.prevent_default();
-        focus::focus_next(ITEMS, by);
+/// Returns the menu of the box that the selector `anchor` finds. `open` has the box whose menu is open.
+pub fn popup(title: &str, anchor: String, open: RwSignal<Option<HandlerName>>, entries: AnyView) -> AnyView {
+    let menu = Menu {
+        kind: Kind::Actions,
+        label: format!("Actions for {title}"),
+        class: "map-menu",
+        anchor,
+        close: Callback::new(move |()| open.set(None)),
     };
-    let label = format!("Actions for {title}");
-    view! { <div class="map-menu" role="menu" aria-label=label node_ref=frame style:transform=place on:keydown=key>{entries}</div> }
-        .into_any()
+    menu.view(entries)
 }
 
 /// Returns the entry of a move, with its prediction.
 fn entry(view: MapState, change: Move, label: String) -> AnyView {
     let to = describe_move(&change);
     let predicted = change.clone();
-    let act = move |_| {
+    let act = move |event: MouseEvent| {
+        placement_change::keep_focus(&event, &change.handler);
         view.change.menu.set(None);
         placement_change::apply_move(view, change.clone());
     };

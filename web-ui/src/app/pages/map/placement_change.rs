@@ -3,11 +3,14 @@
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::placement::{Mode, Placement, PlacementStatus};
+use leptos::ev::MouseEvent;
 use leptos::prelude::*;
 
 use super::MapState;
+use super::find_bar::box_selector;
 use crate::app::components::prose;
 use crate::app::components::table::{Column, table};
+use crate::app::navigation::Step;
 use crate::app::optional::OptionalSignal;
 use crate::app::{api, focus};
 use crate::format;
@@ -67,6 +70,13 @@ impl ChangeState {
     }
 }
 
+/// Moves the focus to a handler if the keyboard has pressed a button that now disappears.
+pub fn keep_focus(event: &MouseEvent, handler: &HandlerName) {
+    if event.detail() == 0 {
+        focus::focus(&box_selector(handler));
+    }
+}
+
 /// Returns the effects of a move, and the placement after it. Returns `None` if it names an unknown handler.
 fn plan(view: MapState, status: &PlacementStatus, change: &Move) -> Option<(MovePrediction, Placement)> {
     let before = map::places(status);
@@ -106,7 +116,7 @@ pub fn apply_move(view: MapState, change: Move) {
         return;
     };
     // The change applies to the present, so its effect is visible only there.
-    view.edit_address(|address| {
+    view.address.write(Step::InPlace, |address| {
         address.change = None;
         address.at_unix_ms = None;
     });
@@ -173,7 +183,7 @@ fn panel_content(view: MapState) -> Option<PanelContent> {
         (!is_replaced).then(|| PanelContent::Submitted(Box::new(pending)))
     };
     let proposed = || {
-        let change = view.address.with(|address| address.change.clone());
+        let change = view.address.state.with(|address| address.change.clone());
         change.map(PanelContent::Proposed)
     };
     submitted().or_else(proposed)
@@ -221,12 +231,20 @@ fn dragging(view: MapState, handler: &HandlerName, change: Option<Move>) -> AnyV
 fn proposal(view: MapState, change: Move) -> AnyView {
     let text = map::describe_move(&change);
     let shown = change.clone();
-    let close = move |_| view.edit_address(|address| address.change = None);
+    let handler = change.handler.clone();
+    let close = move |event: MouseEvent| {
+        keep_focus(&event, &handler);
+        view.address.edit(|address| address.change = None);
+    };
+    let apply = move |event: MouseEvent| {
+        keep_focus(&event, &change.handler);
+        apply_move(view, change.clone());
+    };
     view! {
         <h2 data-plan="proposed">"Proposed: " {text}</h2>
         <p class="small soft">{move || prediction(view, &shown)}</p>
         <p class="buttons">
-            <button class="btn small go" data-action="do-it" on:click=move |_| apply_move(view, change.clone())>"Apply"</button>
+            <button class="btn small go" data-action="do-it" on:click=apply>"Apply"</button>
             <button class="btn small" data-action="not-now" on:click=close>"Cancel"</button>
         </p>
     }
@@ -261,12 +279,21 @@ fn outcome(view: MapState, pending: PendingChange) -> AnyView {
         Mode::Groups => "Undo",
     };
     let state = view.change;
+    let handler = StoredValue::new(change.handler.clone());
+    let restore = move |event: MouseEvent| {
+        keep_focus(&event, &handler.get_value());
+        undo(state, before.clone());
+    };
+    let close = move |event: MouseEvent| {
+        keep_focus(&event, &handler.get_value());
+        state.pending.set(None);
+    };
     view! {
         <div class="card-head">
             <h2 data-plan=key>{sentence_case(&map::describe_move(&change))} ", " {label}</h2>
             <p class="buttons">
-                <button class="btn small" data-action="undo" disabled=move || !is_settled.get() on:click=move |_| undo(state, before.clone())>{back}</button>
-                <button class="btn small" data-action="close-plan" on:click=move |_| state.pending.set(None)>"Close"</button>
+                <button class="btn small" data-action="undo" disabled=move || !is_settled.get() on:click=restore>{back}</button>
+                <button class="btn small" data-action="close-plan" on:click=close>"Close"</button>
             </p>
         </div>
         <div class="map-outcomes" tabindex="0" role="group" aria-label="Overhead of the edges">{costs}</div>

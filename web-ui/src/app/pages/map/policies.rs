@@ -1,4 +1,4 @@
-//! Policies in the side panel: what they have decided on an edge, and the form that changes them.
+//! Policies in the side panel and on the edges page: what they have decided on an edge, and the form that changes them.
 
 use std::collections::BTreeSet;
 
@@ -17,6 +17,7 @@ use crate::app::components::badges;
 use crate::app::components::text_field::{FormError, error_of, text_field};
 use crate::app::live::Live;
 use crate::app::optional::{ListSignal, OptionalSignal};
+use crate::edge_id::EdgeId;
 use crate::policy_form::{PolicyForm, decision_counts};
 use crate::{format, headlines};
 
@@ -51,7 +52,7 @@ pub fn controls(live: Live, subject: Subject) -> AnyView {
         Subject::Edge(caller, callee) => (caller, callee),
         Subject::Handler(name) => (HandlerName::ingress(), name),
     };
-    if callee.is_reserved() && callee.as_service().is_none() {
+    if !accepts_policies(&callee) {
         return ().into_any();
     }
     let from = caller.clone();
@@ -62,6 +63,36 @@ pub fn controls(live: Live, subject: Subject) -> AnyView {
         Section::new(live, EdgeName { caller, interface }, callee.clone()).view()
     };
     view! { <For each=move || interfaces.get() key=Clone::clone children=section /> }.into_any()
+}
+
+/// Returns the section of one edge, while policies apply to it.
+pub fn of_edge(live: Live, id: EdgeId) -> AnyView {
+    let wanted = id.clone();
+    let applies = Memo::new(move |_| {
+        live.edges
+            .any_item(|edge| EdgeId::from(edge) == wanted && apply_to(edge))
+    });
+    let section = move || {
+        let EdgeId {
+            caller,
+            callee,
+            interface,
+        } = id.clone();
+        applies
+            .get()
+            .then(|| Section::new(live, EdgeName { caller, interface }, callee).view())
+    };
+    section.into_any()
+}
+
+/// Returns true if an edge has a section. One from the ingress gets it when policies have decided something.
+pub fn apply_to(edge: &Edge) -> bool {
+    let has_caller = !edge.caller.is_reserved() || edge.policy_status.is_some();
+    has_caller && edge.transport != Transport::Queue && accepts_policies(&edge.callee)
+}
+
+fn accepts_policies(callee: &HandlerName) -> bool {
+    !callee.is_reserved() || callee.as_service().is_some()
 }
 
 /// Returns the interfaces of the direct calls from one handler to another, also those without a call so far.
@@ -78,7 +109,7 @@ fn interfaces(live: Live, caller: &HandlerName, callee: &HandlerName) -> BTreeSe
         for edge in edges.filter(|edge| edge.caller == *caller && edge.callee == *callee) {
             if edge.transport == Transport::Queue {
                 interfaces.remove(&edge.interface);
-            } else if !caller.is_reserved() || edge.policy_status.is_some() {
+            } else if apply_to(edge) {
                 interfaces.insert(edge.interface.clone());
             }
         }

@@ -12,6 +12,7 @@ use super::find_bar::box_selector;
 use super::{MapState, faults, policies};
 use crate::activity::Subject;
 use crate::app::components::activity::activity;
+use crate::app::components::deleted_handler::deleted_handler;
 use crate::app::focus;
 use crate::route::{EdgesUrl, MapUrl, Route};
 
@@ -22,13 +23,13 @@ type Opener = StoredValue<Option<HtmlElement>, LocalStorage>;
 pub fn address(view: MapState, subject: Subject) -> impl Fn() -> String + Clone + Send + Sync {
     move || {
         let shown = Some(subject.clone());
-        let address = view.address.get();
+        let address = view.address.state.get();
         Route::Map(MapUrl { shown, ..address }).path()
     }
 }
 
 pub fn panel(view: MapState) -> AnyView {
-    let shown = Memo::new(move |_| view.address.with(|address| address.shown.clone()));
+    let shown = Memo::new(move |_| view.address.state.with(|address| address.shown.clone()));
     let opener: Opener = StoredValue::new_local(None);
     (move || shown.get().map(|subject| activity_panel(view, subject, opener))).into_any()
 }
@@ -52,12 +53,12 @@ fn activity_panel(view: MapState, subject: Subject, opener: Opener) -> AnyView {
         _ => (Route::Edges(EdgesUrl::default()).path(), "Cost of edges"),
     };
     let (Subject::Handler(handler) | Subject::Edge(handler, _)) = subject.clone();
+    let handlers = match subject.clone() {
+        Subject::Handler(name) => vec![name],
+        Subject::Edge(caller, callee) => vec![caller, callee],
+    };
     let close = move || {
-        let address = MapUrl {
-            shown: None,
-            ..view.address.get_untracked()
-        };
-        view.navigation.push(&Route::Map(address));
+        view.address.edit(|address| address.shown = None);
         let opener = opener.get_value();
         if let Some(opener) = &opener {
             let _ = opener.focus();
@@ -85,6 +86,7 @@ fn activity_panel(view: MapState, subject: Subject, opener: Opener) -> AnyView {
                     <button class="btn tiny" data-action="close-panel" aria-label="Close" on:click=move |_| close()>"×"</button>
                 </span>
             </div>
+            {deleted_handler(view.live, handlers)}
             {faults::controls(view, subject.clone())}
             {policies::controls(view.live, subject.clone())}
             {activity(subject)}

@@ -13,12 +13,12 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use super::{counters, row, search, selection};
+use crate::app::address::Address;
 use crate::app::api;
 use crate::app::components::async_state;
 use crate::app::components::hold::Hold;
 use crate::app::components::table::{self, Column};
 use crate::app::live::{FetchState, Live, follow, store_result};
-use crate::app::navigation::{Navigation, navigation};
 use crate::app::optional::OptionalSignal;
 use crate::app::version::Version;
 use crate::format;
@@ -30,6 +30,7 @@ use crate::route::Route;
 pub struct MessagesState {
     pub name: StoredValue<QueueName>,
     pub live: Live,
+    pub address: Address<MessageSearch>,
     /// Search in the address. It always has a state.
     pub search: Memo<MessageSearch>,
     pub list: RwSignal<FetchState<Vec<Message>>>,
@@ -51,7 +52,6 @@ pub struct MessagesState {
     /// Incremented with each request. Responses to earlier ones are ignored.
     version: Version,
     hold: Hold,
-    navigation: Navigation,
 }
 
 pub fn card(live: Live, name: QueueName, queue: Memo<Option<Queue>>) -> AnyView {
@@ -94,7 +94,7 @@ fn tabs(messages: MessagesState, queue: Memo<Option<Queue>>) -> AnyView {
                 role="tab"
                 data-tab=state.as_str()
                 aria-selected=move || (messages.state() == state).to_string()
-                on:click=move |_| messages.change_search(|search| search.state = Some(state))
+                on:click=move |_| messages.address.edit(|search| search.state = Some(state))
             >
                 {label} " " <span class="num" class:bad=is_bad class:faint=move || !is_bad()>{shown}</span>
             </button>
@@ -204,21 +204,18 @@ fn ids(list: &FetchState<Vec<Message>>) -> BTreeSet<i64> {
 
 impl MessagesState {
     fn new(live: Live, name: QueueName, queue: Memo<Option<Queue>>) -> Self {
-        let navigation = navigation();
         // Dead messages need attention. Later changes do not switch the tab.
         let has_dead = queue.with_untracked(|queue| queue.as_ref().is_some_and(|queue| queue.dead > 0));
         let initial = if has_dead { MessageState::Dead } else { MessageState::Ready };
-        let search = Memo::new(move |previous: Option<&MessageSearch>| {
-            let search = navigation.route.with(|route| match route {
-                Route::Queue(_, search) => search.clone(),
-                // Another page replaces this one, so nothing needs to be fetched.
-                _ => previous.cloned().unwrap_or_default(),
-            });
-            MessageSearch {
+        let read = move |route| match route {
+            Route::Queue(_, search) => Some(MessageSearch {
                 state: search.state.or(Some(initial)),
                 ..search
-            }
-        });
+            }),
+            _ => None,
+        };
+        let own = name.clone();
+        let address = Address::new(read, move |search| Route::Queue(own.clone(), search));
         let selected: RwSignal<BTreeSet<i64>> = RwSignal::new(BTreeSet::new());
         let list: RwSignal<FetchState<Vec<Message>>> = RwSignal::new(FetchState::Loading);
         let is_paused = RwSignal::new(false);
@@ -231,7 +228,8 @@ impl MessagesState {
         Self {
             name: StoredValue::new(name),
             live,
-            search,
+            address,
+            search: address.state,
             list,
             selected,
             notice: RwSignal::new(None),
@@ -245,7 +243,6 @@ impl MessagesState {
             is_fetching: RwSignal::new(false),
             version: Version::default(),
             hold,
-            navigation,
         }
     }
 
@@ -288,14 +285,6 @@ impl MessagesState {
         self.is_paused.set(false);
         self.has_older_pages.set(false);
         self.selected.update(BTreeSet::clear);
-    }
-
-    /// Changes the search in the address.
-    pub fn change_search(self, change: impl FnOnce(&mut MessageSearch)) {
-        let mut search = self.search.get_untracked();
-        change(&mut search);
-        let route = Route::Queue(self.name.get_value(), search);
-        self.navigation.push(&route);
     }
 
     /// Returns a selection of all messages that match the search.

@@ -15,6 +15,7 @@ use super::state::TraceState;
 use crate::app::api;
 use crate::app::components::prose;
 use crate::app::live::FetchState;
+use crate::app::navigation::Step;
 use crate::format;
 use crate::route::ViewMode;
 use crate::waterfall::search;
@@ -46,7 +47,7 @@ impl SpanSearch {
             if text.is_empty() {
                 search.result.set(None);
                 search.highlight(HashSet::new());
-                search.show_only(None);
+                search.show_only(Step::InPlace, None);
                 return;
             }
             search.result.set(Some(FetchState::Loading));
@@ -79,7 +80,7 @@ impl SpanSearch {
             if let Ok(found) = &response {
                 self.highlight(found.spans.iter().map(|span| span.span_id).collect());
                 if untrack(|| self.hides_others()) {
-                    self.show_only(Some(&text));
+                    self.show_only(Step::InPlace, Some(&text));
                 }
             }
             self.current.set(0);
@@ -99,12 +100,12 @@ impl SpanSearch {
     }
 
     /// Hides the rows that this search text does not find. `None` shows all rows.
-    fn show_only(self, text: Option<&str>) {
+    fn show_only(self, step: Step, text: Option<&str>) {
         let matching = text.map(search::query);
         if self.state.view.with_untracked(|view| view.matching == matching) {
             return;
         }
-        self.state.edit(|view| {
+        self.state.write(step, |view| {
             view.matching = matching;
             // Collapsed rows would hide matches.
             view.toggled.clear();
@@ -123,7 +124,7 @@ impl SpanSearch {
         };
         let toggle = move |_| {
             let view = self.state.view.get_untracked();
-            self.show_only(view.matching.is_none().then(|| view.find.trim()));
+            self.show_only(Step::Choice, view.matching.is_none().then(|| view.find.trim()));
         };
         let label = move || if self.hides_others() { "Show all rows" } else { "Hide other rows" };
         view! { <button class="btn tiny" data-action="hide-others" hidden=is_useless on:click=toggle>{label}</button> }.into_any()
@@ -183,7 +184,7 @@ pub fn view(search: SpanSearch) -> AnyView {
         "Enter" => {
             search.go_to_match(!event.shift_key());
         }
-        "Escape" => state.edit(|view| view.find.clear()),
+        "Escape" => state.write(Step::Input("find"), |view| view.find.clear()),
         _ => {}
     };
     view! {
@@ -197,7 +198,7 @@ pub fn view(search: SpanSearch) -> AnyView {
                 prop:value=move || state.view.with(|view| view.find.clone())
                 on:input=move |event| {
                     let text = event_target_value(&event);
-                    state.edit_debounced(|view| view.find = text);
+                    state.write(Step::Input("find"), |view| view.find = text);
                 }
                 on:keydown=keys
             />

@@ -5,7 +5,7 @@
 
 use cleave_protocol::TraceId;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::logs::{LogLine, LogQuery};
+use cleave_protocol::api::logs::LogLine;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
@@ -14,6 +14,7 @@ use crate::app::api;
 use crate::app::components::log_lines;
 use crate::app::live::live;
 use crate::app::optional::OptionalSignal;
+use crate::log_search::LogSearch;
 use crate::route::Route;
 
 /// Maximum number of lines from the log store. The log page has the others.
@@ -70,9 +71,9 @@ async fn fetch(id: TraceId) -> Option<TraceLog> {
 }
 
 fn card(id: TraceId, log: &TraceLog) -> AnyView {
-    let all = Route::Logs(LogQuery {
+    let all = Route::Logs(LogSearch {
         trace: Some(id),
-        ..LogQuery::default()
+        ..LogSearch::default()
     });
     let search = log
         .is_in_store

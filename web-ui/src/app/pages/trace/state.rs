@@ -13,7 +13,7 @@ use leptos::prelude::*;
 
 use super::chart::Chart;
 use crate::app::live::FetchState;
-use crate::app::navigation::{Navigation, navigation};
+use crate::app::navigation::{Navigation, Step, navigation};
 use crate::app::version::Version;
 use crate::route::{Route, TraceView};
 
@@ -74,10 +74,16 @@ impl TraceState {
         state
     }
 
-    /// Changes the view state.
+    /// Changes the view state without a history entry, as for a selection or a fold.
     pub fn edit(self, change: impl FnOnce(&mut TraceView)) {
+        self.write(Step::InPlace, change);
+    }
+
+    /// Changes the view state. `step` says what that does to the history.
+    pub fn write(self, step: Step, change: impl FnOnce(&mut TraceView)) {
+        self.address_version.advance();
         self.view.update(change);
-        self.write_address();
+        self.write_address(step);
     }
 
     /// Changes the view state frequently. Only the last change is written to the address.
@@ -87,7 +93,7 @@ impl TraceState {
         set_timeout(
             move || {
                 if self.address_version.is_current(now) {
-                    self.write_address();
+                    self.write_address(Step::InPlace);
                 }
             },
             ADDRESS_DEBOUNCE,
@@ -105,12 +111,12 @@ impl TraceState {
         self.with_chart(|chart| chart.reveal(span));
     }
 
-    fn write_address(self) {
+    fn write_address(self, step: Step) {
         let view = self.view.get_untracked();
         let view = (view != TraceView::default()).then(|| Box::new(view));
         let route = Route::Trace(self.id, view);
         // Also updates the shared route, so that back and forward compare with the current view.
-        self.navigation.replace(&route);
+        self.navigation.write(step, &route);
     }
 
     /// Calls `act` with the chart. Returns `None` if the page was closed or the chart is in use.

@@ -1,28 +1,21 @@
 //! Toolbar of the trace page: view, zoom, levels, focus, search and comparison.
 
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::traces::TraceSummary;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 
 use super::chart::Chart;
 use super::find::{self, SpanSearch};
 use super::state::TraceState;
+use super::suggestions;
+use crate::app::address::Binding;
 use crate::app::components::badges;
-use crate::app::live::FetchState;
-use crate::app::{api, shell};
+use crate::app::components::controls::{self, choice};
+use crate::app::navigation::Step;
 use crate::format;
-use crate::route::{Route, ViewMode};
+use crate::route::ViewMode;
 
-/// Options of the level selection.
-const LEVELS: [(&str, Option<u32>); 4] = [
-    ("All levels", None),
-    ("1 level", Some(0)),
-    ("2 levels", Some(1)),
-    ("3 levels", Some(2)),
-];
-/// Maximum number of traces that are suggested for a comparison.
-const SUGGESTIONS_MAX: usize = 12;
+/// Number of levels up to which the selection has an option for each.
+const LEVELS_OFFERED: u32 = 3;
 
 /// Returns the actions beside the title: the trace ID and the comparison.
 pub fn header_actions(state: TraceState) -> AnyView {
@@ -35,7 +28,7 @@ pub fn header_actions(state: TraceState) -> AnyView {
                 {badges::copy_button(id, "Copy the trace ID")}
             </p>
             <a class="btn small" download="" href=export title="Download the trace as OTLP JSON">"Download"</a>
-            {compare(state)}
+            {suggestions::button(state)}
         </div>
     }
     .into_any()
@@ -49,7 +42,7 @@ pub fn toolbar(state: TraceState) -> AnyView {
             <button
                 data-look=mode.as_str()
                 aria-pressed=move || state.view.with(|view| view.mode == mode).to_string()
-                on:click=move |_| state.edit(|view| view.mode = mode)
+                on:click=move |_| state.write(Step::Choice, |view| view.mode = mode)
             >
                 {mode.title()}
             </button>
@@ -80,20 +73,31 @@ pub fn toolbar(state: TraceState) -> AnyView {
 
 /// Returns the selection of expanded levels.
 fn level(state: TraceState) -> AnyView {
-    let choose = move |event: leptos::ev::Event| {
-        let chosen = event_target_value(&event).parse().ok();
-        state.edit(|view| {
-            view.level = chosen;
+    let level = move || state.view.with(|view| view.level);
+    let choose = move |step, value: String| {
+        state.write(step, |view| {
+            view.level = value.parse().ok();
             view.toggled.clear();
         });
         state.with_chart(Chart::sync_with_state);
     };
-    let options = LEVELS.map(|(label, level)| {
-        let value = level.map_or_else(String::new, |level| level.to_string());
-        let selected = move || state.view.with(|view| view.level == level);
-        view! { <option value=value selected=selected>{label}</option> }
-    });
-    view! { <select class="wf-level" aria-label="Levels" on:change=choose>{options}</select> }.into_any()
+    let chosen = Binding::new(
+        move || level().map(|level| level.to_string()).unwrap_or_default(),
+        choose,
+    );
+
+    let choices = move || {
+        let deeper = level().filter(|level| *level >= LEVELS_OFFERED);
+        let mut choices = vec![choice("", "All levels")];
+        for level in (0..LEVELS_OFFERED).chain(deeper) {
+            choices.push(choice(
+                level.to_string(),
+                format::plural(u64::from(level) + 1, "level", "levels"),
+            ));
+        }
+        choices
+    };
+    controls::select("levels", "Levels", chosen, choices)
 }
 
 /// Returns the button that switches between the whole trace and the selected call with its children.
@@ -102,7 +106,9 @@ fn focus(state: TraceState) -> AnyView {
         let focus = state.view.with(|view| view.focus);
         let chosen = state.selected.get();
         let act = move |_| {
-            state.edit(|view| view.focus = if focus.is_some() { None } else { chosen });
+            state.write(Step::Choice, |view| {
+                view.focus = if focus.is_some() { None } else { chosen }
+            });
             state.with_chart(Chart::sync_with_state);
         };
         let text = if focus.is_some() { "Whole trace" } else { "Only this call" };
@@ -130,71 +136,4 @@ fn step_button(state: TraceState, search: SpanSearch, forward: bool) -> AnyView 
     };
     view! { <button class="wf-step" data-action=action aria-label=text title=text on:click=act>{glyph}</button> }
         .into_any()
-}
-
-/// Returns other traces of the same request.
-fn compare(state: TraceState) -> AnyView {
-    let others: RwSignal<FetchState<Vec<TraceSummary>>> = RwSignal::new(FetchState::Loading);
-    let is_open = RwSignal::new(false);
-    let open = move |_| {
-        is_open.update(|open| *open = !*open);
-        let request = state.head.with_untracked(|head| {
-            let summary = &head.ready()?.summary;
-            let own = summary.handlers.iter().find(|handler| !handler.is_reserved());
-            let handler = own.unwrap_or(&summary.handler);
-            Some((handler.to_string(), summary.name.clone()))
-        });
-        let Some((handler, name)) = request.filter(|_| is_open.get_untracked()) else {
-            return;
-        };
-        spawn_local(async move {
-            let path = endpoints::TRACES.with_all(&[("handler", handler), ("limit", "200".to_owned())]);
-            let page = api::fetch(&path).await.map(|page| page.items);
-            let response = match page {
-                Ok(mut items) => {
-                    items.retain(|trace| trace.name == name && trace.trace_id != state.id);
-                    items.truncate(SUGGESTIONS_MAX);
-                    FetchState::Ready(items)
-                }
-                Err(problem) => FetchState::Failed(problem),
-            };
-            others.try_set(response);
-        });
-    };
-    let list = move || {
-        others.with(|others| match others {
-            FetchState::Loading => view! { <p class="small soft">"Loading similar traces …"</p> }.into_any(),
-            FetchState::Failed(problem) => {
-                view! { <p class="small trouble">{problem.title.clone()}</p> }.into_any()
-            }
-            FetchState::Ready(items) if items.is_empty() => {
-                view! { <p class="small soft">"No other traces of this request yet."</p> }.into_any()
-            }
-            FetchState::Ready(items) => items
-                .iter()
-                .map(|other| comparison_link(state, other))
-                .collect_view()
-                .into_any(),
-        })
-    };
-    view! {
-        <div class="compare">
-            <button class="btn small" data-action="compare" aria-expanded=move || is_open.get().to_string() on:click=open>"Compare …"</button>
-            {move || is_open.get().then(|| view! { <div class="compare-list card">{list}</div> })}
-        </div>
-    }
-    .into_any()
-}
-
-fn comparison_link(state: TraceState, other: &TraceSummary) -> AnyView {
-    let href = Route::Compare(state.id.to_string(), other.trace_id.to_string()).path();
-    let class = format!("placement placement-{}", other.placement);
-    view! {
-        <a class="compare-one" href=href data-compare=other.trace_id.to_string()>
-            <span class="num">{shell::time_of_day(other.start_unix_ns / 1_000_000)}</span>
-            <span class=class>{other.placement.clone()}</span>
-            <span class="num">{format::duration(other.duration_ns)}</span>
-        </a>
-    }
-    .into_any()
 }

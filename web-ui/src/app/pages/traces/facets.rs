@@ -107,7 +107,7 @@ fn group(traces: TracesState, part: Filter, label: &'static str) -> AnyView {
             Some(format!(" of {}", format::count(facets.opened.into())))
         })
     };
-    let is_empty = move || known.is_some_and(|(values, _)| values.is_empty());
+    let is_empty = move || known.map_or(traces.has_failed(), |(values, _)| values.is_empty());
     let wait = move || known.is_none().then(|| view! { <span class="bone"></span> });
     view! {
         <section class="facet" data-facet=part.label() hidden=is_empty>

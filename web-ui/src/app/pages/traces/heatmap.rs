@@ -63,25 +63,22 @@ pub fn view(traces: TracesState) -> AnyView {
         drag: StoredValue::new(None),
     };
     map.redraw_on_change();
-    // The previous heat map does not belong to an invalid query.
-    let is_stale = Memo::new(move |_| super::query_box::syntax_error(traces).is_some());
+    let is_invalid = Memo::new(move |_| super::query_box::syntax_error(traces).is_some());
     let text = move || {
-        if is_stale.get() {
+        if is_invalid.get() {
             return Some("Fix the query to see the chart.".to_owned());
         }
         let heatmap = traces.heatmap.get()?;
         Some(sentence(&traces.summary.get()?, &heatmap, time_context()))
     };
     let loading = move || {
-        traces
-            .heatmap
-            .is_none()
+        (traces.heatmap.is_none() && !traces.has_failed())
             .then(|| view! { <span class="bone heat-bone"></span> })
     };
     view! {
         <section
             class="card heat-card"
-            class:stale=is_stale
+            class:stale=move || traces.has_failed()
             aria-label="Latency over time"
             aria-busy=move || traces.are_charts_stale().to_string()
         >

@@ -91,8 +91,13 @@ impl TracesState {
                         pause_ms = 0.0;
                     }
                 }
-                // The last data stays visible, and a refresh tries again.
+                // The last data of the same search stays visible, and a refresh tries again.
                 Err(problem) => {
+                    if untrack(|| self.are_charts_stale()) {
+                        self.summary.set(None);
+                        self.heatmap.set(None);
+                        self.facets.set(None);
+                    }
                     store_result(self.list, Err(problem));
                     self.charts_query.set(Some(query));
                     self.is_outdated.set_value(cause == Cause::Page);

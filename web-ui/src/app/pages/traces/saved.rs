@@ -4,12 +4,11 @@
 //! once. Replacing an existing name needs a confirmation, even if another tab has just saved it.
 
 use leptos::ev;
-use leptos::html;
 use leptos::prelude::*;
-use wasm_bindgen::JsCast;
-use web_sys::{Node, Storage};
+use web_sys::Storage;
 
 use super::TracesState;
+use crate::app::components::menu;
 use crate::app::while_shown;
 use crate::filters::{Filter, with_filter};
 use crate::route::Route;
@@ -50,45 +49,20 @@ pub fn view(traces: TracesState) -> AnyView {
         name: RwSignal::new(String::new()),
         error: RwSignal::new(""),
     };
-    let root = NodeRef::<html::Div>::new();
     while_shown::listen_by_name("storage", move |_| saved.searches.set(load_searches()));
-    while_shown::listen(ev::pointerdown, move |event| {
-        let target = event.target().and_then(|target| target.dyn_into::<Node>().ok());
-        let is_inside = root
-            .get_untracked()
-            .is_some_and(|root| root.contains(target.as_ref()));
-        if saved.is_open.get_untracked() && !is_inside {
-            saved.is_open.set(false);
-        }
-    });
-    let escape = move |event: ev::KeyboardEvent| {
-        if event.key() == "Escape" && saved.is_open.get_untracked() {
-            saved.is_open.set(false);
-            event.prevent_default();
-        }
-    };
     let count = move || match saved.searches.with(Vec::len) {
         0 => String::new(),
         count => count.to_string(),
     };
-    view! {
-        <div class="saved" node_ref=root on:keydown=escape>
-            <button
-                class="btn"
-                data-action="saved"
-                aria-expanded=move || saved.is_open.get().to_string()
-                aria-controls="saved"
-                on:click=move |_| saved.is_open.update(|is_open| *is_open = !*is_open)
-            >
-                "Saved searches"<span class="num faint">{count}</span>
-            </button>
-            <div class="card compare-list saved-list" id="saved" role="group" aria-label="Saved searches" hidden=move || !saved.is_open.get()>
-                {saved.form()}
-                {move || saved.is_open.get().then(|| saved.list())}
-            </div>
-        </div>
-    }
-    .into_any()
+    let caption = view! { "Saved searches"<span class="num faint">{count}</span> };
+    let content = move || view! { {saved.form()} {saved.list()} }.into_any();
+    menu::dropdown(
+        "saved",
+        "Saved searches",
+        ("btn saved", caption.into_any()),
+        saved.is_open,
+        content,
+    )
 }
 
 impl SavedSearches {
@@ -198,7 +172,7 @@ impl SavedSearches {
         let compare = move || {
             let is_other = now.with(|now| *now != against);
             is_other.then(|| {
-                let href = Route::Compare(now.get(), against.clone()).path();
+                let href = Route::compare(now.get(), against.clone()).path();
                 let label = format!("Compare current search with {name}");
                 view! { <a class="btn tiny" data-action="compare-search" aria-label=label href=href>"compare"</a> }
             })
@@ -231,7 +205,7 @@ impl SavedSearches {
             // Together is the baseline.
             let (a, b) = if b == "together" { (b, a) } else { (a, b) };
             let side = |placement: &str| query_text(&with_filter(&query, Filter::Placement, Some(placement)));
-            let href = Route::Compare(side(a), side(b)).path();
+            let href = Route::compare(side(a), side(b)).path();
             Some((href, format!("Compare {a} with {b} for this search")))
         });
         let link = |(href, text): (String, String)| {

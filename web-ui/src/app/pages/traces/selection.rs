@@ -8,6 +8,7 @@ use cleave_protocol::api::traces::{TraceQuery, TraceSort, TraceSummary};
 use leptos::prelude::*;
 
 use super::{TracesState, live_tail};
+use crate::app::components::controls::{self, choice};
 use crate::app::optional::OptionalSignal;
 use crate::format;
 use crate::route::Route;
@@ -90,21 +91,12 @@ fn sort_field(traces: TracesState) -> AnyView {
         TraceSort::Errors => "Most errors first",
         TraceSort::Spans => "Most spans first",
     };
-    let current = move || traces.query.with(|query| query.sort.unwrap_or_default());
-    let options = TraceSort::ALL
-        .into_iter()
-        .map(|sort| {
-            view! { <option value=sort.as_str() selected=move || current() == sort>{label(sort)}</option> }
-        })
-        .collect_view();
-    let change = move |event| {
-        let sort = event_target_value(&event).parse().unwrap_or_default();
-        let mut query = traces.query.get_untracked();
-        query.sort = (sort != TraceSort::Newest).then_some(sort);
-        traces.search(query);
-    };
-    view! { <select class="small" data-action="sort" aria-label="Order of the list" on:change=change>{options}</select> }
-        .into_any()
+    let chosen = traces.address.bind(
+        |query| query.sort.unwrap_or_default().as_str().to_owned(),
+        |query, sort: String| query.sort = sort.parse().ok().filter(|sort| *sort != TraceSort::Newest),
+    );
+    let choices = move || Vec::from(TraceSort::ALL.map(|sort| choice(sort.as_str(), label(sort))));
+    controls::select("sort", "Order of the list", chosen, choices)
 }
 
 fn selection_bar(traces: TracesState) -> AnyView {
@@ -125,7 +117,7 @@ fn selection_bar(traces: TracesState) -> AnyView {
     let rest = match chosen.as_slice() {
         [] => view! { <span class="small faint">"Tick two traces, or"</span><a class="btn small" data-action="compare-page" href="/compare">"Compare placements and changes"</a> }.into_any(),
         [a, b] => {
-            let href = Route::Compare(a.id.to_string(), b.id.to_string()).path();
+            let href = Route::compare(a.id.to_string(), b.id.to_string()).path();
             view! { <a class="btn small go" data-action="compare-chosen" href=href>"Compare A and B"</a> }
                 .into_any()
         }

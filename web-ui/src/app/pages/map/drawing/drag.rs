@@ -1,6 +1,6 @@
 //! Drag and drop of the box of a handler, or of an external service.
 //!
-//! Touch input scrolls and never drags. A click stays a click.
+//! Touch input scrolls and never drags. A click stays a click. Escape cancels a drag.
 
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::map::{MapLayout, Rect};
@@ -10,6 +10,7 @@ use wasm_bindgen::JsCast;
 
 use super::super::placement_change::DragState;
 use crate::app::live::FetchState;
+use crate::app::while_shown;
 use crate::map::{Move, drop_target};
 
 /// Minimum pointer movement of a drag, in px. A shorter one is a click.
@@ -20,7 +21,34 @@ const DRAG_THRESHOLD: f64 = 6.0;
 pub struct DragArea {
     pub state: RwSignal<Option<DragState>>,
     pub layout: Memo<FetchState<MapLayout>>,
-    pub on_drop: Callback<Move>,
+    on_drop: Callback<Move>,
+    /// True from Escape until the click that ends the press.
+    is_cancelled: StoredValue<bool>,
+}
+
+impl DragArea {
+    pub fn new(
+        state: RwSignal<Option<DragState>>,
+        layout: Memo<FetchState<MapLayout>>,
+        on_drop: Callback<Move>,
+    ) -> Self {
+        let is_cancelled = StoredValue::new(false);
+        while_shown::on_escape(move || {
+            let is_dragging = state.with_untracked(Option::is_some);
+            if is_dragging {
+                is_cancelled.set_value(true);
+                state.set(None);
+            }
+            is_dragging
+        });
+
+        Self {
+            state,
+            layout,
+            on_drop,
+            is_cancelled,
+        }
+    }
 }
 
 /// Drag state of one handler box.
@@ -67,6 +95,7 @@ impl HandlerDrag {
             // Without the capture, the drag ends when the pointer leaves the box.
             let _ = target.set_pointer_capture(event.pointer_id());
         }
+        self.area.is_cancelled.set_value(false);
         self.area.state.set(Some(DragState {
             handler: self.name.get_value(),
             start: (f64::from(event.client_x()), f64::from(event.client_y())),
@@ -118,13 +147,17 @@ impl HandlerDrag {
         set_timeout(move || self.area.state.set(None), std::time::Duration::ZERO);
     }
 
-    /// Ignores the click event that follows a drag.
+    /// Ignores the click event that follows a drag, also a cancelled one.
     pub fn click(self, event: &web_sys::MouseEvent) {
-        if self
+        let was_dragged = self
             .area
             .state
-            .with_untracked(|drag| drag.as_ref().is_some_and(|drag| drag.is_past_threshold))
-        {
+            .with_untracked(|drag| drag.as_ref().is_some_and(|drag| drag.is_past_threshold));
+        // A click by keyboard has no detail.
+        let was_cancelled = self.area.is_cancelled.get_value() && event.detail() > 0;
+        self.area.is_cancelled.set_value(false);
+
+        if was_dragged || was_cancelled {
             event.prevent_default();
         }
     }

@@ -17,7 +17,7 @@ use super::super::drawing::{box_rect, node_rect, placed, tip, track_width};
 use super::super::{WIDTH_DEFAULT, layout_width, menu};
 use super::ExternalState;
 use crate::app::components::async_state;
-use crate::app::live::{FetchState, store_result};
+use crate::app::live::FetchState;
 use crate::app::optional::OptionalSignal;
 use crate::app::{api, focus};
 use crate::external::diagram::{Diagram, Line, Part};
@@ -57,11 +57,7 @@ pub fn drawing(state: ExternalState) -> AnyView {
             state.choose(plan);
         }
     });
-    let area = DragArea {
-        state: RwSignal::new(None),
-        layout: Memo::new(move |_| fetched.get()),
-        on_drop,
-    };
+    let area = DragArea::new(RwSignal::new(None), Memo::new(move |_| fetched.get()), on_drop);
     let drawing = Drawing {
         state,
         diagram,
@@ -90,7 +86,8 @@ fn fetch_layouts(graph: Memo<MapGraph>) -> (RwSignal<FetchState<MapLayout>>, RwS
         spawn_local(async move {
             let response = api::send(&endpoints::LAY_OUT_GRAPH, &wanted).await;
             if graph.try_with_untracked(|graph| *graph == wanted) == Some(true) {
-                store_result(layout, response);
+                // The last layout belongs to another graph, so it cannot stay after a failure.
+                layout.set(response.into());
                 drawn.set(Some(wanted));
             }
         });
@@ -312,9 +309,12 @@ impl Drawing {
             {moves.into_iter().map(entry).collect_view()}
             <a role="menuitem" href=traces.path()><b>"Show traces"</b></a>
         };
-        let place =
-            move || menu::place_below(self.area.layout, self.rect(&id.get_value()).unwrap_or_default());
-        menu::popup(part.name(), place, leave, entries.into_any())
+        menu::popup(
+            part.name(),
+            format!("#{}", id.get_value()),
+            self.menu,
+            entries.into_any(),
+        )
     }
 }
 

@@ -11,6 +11,7 @@ use leptos::prelude::*;
 
 use super::ExternalState;
 use crate::app::api;
+use crate::app::components::controls::{self, choice};
 use crate::app::components::report_frame::report_frame;
 use crate::app::components::table::{Column, table};
 use crate::app::components::{async_state, prose};
@@ -197,17 +198,17 @@ fn settings(state: ExternalState) -> AnyView {
             None => previous.cloned().unwrap_or_default(),
         })
     });
-    let option = move |by: String| {
-        let own = Some(by.clone());
-        view! { <option value=by.clone() selected=move || state.plan.with(|plan| plan.by == own)>{by.clone()}</option> }
-    };
-    let choose_attribute = move |event| {
-        let by = Some(event_target_value(&event)).filter(|by| !by.is_empty());
-        state.choose(Plan {
-            by,
-            split: Vec::new(),
-            ..state.plan.get_untracked()
-        });
+    let by = state.address.bind(
+        |address| address.plan.by.clone().unwrap_or_default(),
+        |address, by: String| {
+            address.plan.by = Some(by).filter(|by| !by.is_empty());
+            address.plan.split.clear();
+        },
+    );
+    let choices = move || {
+        let mut choices = vec![choice("", "automatic")];
+        choices.extend(attributes.get().iter().map(|by| choice(by, by)));
+        choices
     };
     let choose_cost = move |event| {
         let call_cost_us = event_target_value(&event)
@@ -228,10 +229,7 @@ fn settings(state: ExternalState) -> AnyView {
         <div class="external-settings small soft" hidden=move || attributes.with(BTreeSet::is_empty) && state.plan.with(|plan| plan.by.is_none())>
             <label>
                 "Modules by "
-                <select data-action="modules-by" on:change=choose_attribute>
-                    <option value="" selected=move || state.plan.with(|plan| plan.by.is_none())>"automatic"</option>
-                    {move || attributes.get().into_iter().map(option).collect_view()}
-                </select>
+                {controls::select("modules-by", "Modules by", by, choices)}
             </label>
             <label>
                 "Cost of a new call in µs "

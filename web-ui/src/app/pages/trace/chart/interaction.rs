@@ -48,6 +48,7 @@ pub fn view(state: TraceState) -> AnyView {
     while_shown::listen_by_name("themechange", move |_| {
         state.with_chart(Chart::refresh_colours);
     });
+    while_shown::on_escape(move || cancel_drag(state, drag));
     while_shown::listen(ev::resize, move |_| {
         state.with_chart(Chart::refresh_colours);
     });
@@ -164,6 +165,16 @@ fn end_drag(state: TraceState, drag: StoredValue<Option<Drag>>, event: &PointerE
             state.select(span);
         }
     }
+}
+
+/// Restores the zoom from before the drag. Returns false if there is no drag.
+fn cancel_drag(state: TraceState, drag: StoredValue<Option<Drag>>) -> bool {
+    let Some(was) = drag.get_value().filter(|drag| drag.has_moved) else {
+        return false;
+    };
+    drag.set_value(None);
+    state.with_chart(|chart| chart.set_zoom(was.zoom));
+    true
 }
 
 fn note_clicked_bar(state: TraceState, event: &MouseEvent) {
