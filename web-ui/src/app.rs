@@ -11,6 +11,7 @@ mod components;
 mod files;
 mod focus;
 mod keyboard;
+mod lesson;
 mod live;
 mod navigation;
 mod optional;
@@ -68,7 +69,7 @@ fn app() -> impl IntoView {
             {page}
         </main>
         {shell::banner()}
-        {pages::learn::bar::view(navigation)}
+        {lesson::bar::view(navigation)}
         {keyboard::help_dialog(help)}
         {search_dialog::dialog(search)}
         {files.overlays()}

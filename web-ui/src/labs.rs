@@ -106,7 +106,7 @@ pub struct Action {
     pub effect: LabEffect,
 }
 
-pub const END_FAULTS: Action = Action::new("End all faults", everybody, LabEffect::Resume);
+pub const END_FAULTS: Action = Action::new("End the faults", everybody, LabEffect::Resume);
 
 impl Action {
     const fn new(label: &'static str, selected: Selection, effect: LabEffect) -> Self {
@@ -148,7 +148,7 @@ pub enum LabEffect {
     },
     /// Injects faults for some seconds.
     Inject { faults: Injection, seconds: u32 },
-    /// Ends all faults.
+    /// Ends the faults that this lab has injected.
     Resume,
     /// Removes a rule of the protocol, and shows how a simulation then breaks a promise.
     Violate { rule: &'static str },

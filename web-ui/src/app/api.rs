@@ -98,6 +98,25 @@ pub async fn fetch_slowly<Q, R: DeserializeOwned>(endpoint: &Endpoint<Q, (), R>)
     send_pieces(endpoint, "application/json", &body, drop).await
 }
 
+/// Sends a request that outlives the page. Nobody learns its outcome.
+pub fn send_at_unload<Q, B: Serialize, R>(endpoint: &Endpoint<Q, B, R>, body: &B) {
+    let init = RequestInit::new();
+    init.set_method(endpoint.route.method);
+    // Fails only if the value is not an object.
+    let _ = js_sys::Reflect::set(&init, &"keepalive".into(), &true.into());
+    if serde_json::to_string(body).is_ok_and(|body| set_json_body(&init, &body).is_ok()) {
+        let _ = leptos::prelude::window().fetch_with_str_and_init(endpoint.url(), &init);
+    }
+}
+
+fn set_json_body(init: &RequestInit, body: &str) -> Result<(), JsValue> {
+    let headers = web_sys::Headers::new()?;
+    headers.set("content-type", "application/json")?;
+    init.set_headers(&headers);
+    init.set_body(&JsValue::from_str(body));
+    Ok(())
+}
+
 /// Uploads a file. `progress` receives the share that was sent, from 0 to 1.
 pub async fn upload<Q, B, T: DeserializeOwned>(
     endpoint: &Endpoint<Q, B, T>,
@@ -220,12 +239,7 @@ async fn request(method: &str, url: &str, body: Option<&str>) -> Result<String, 
     init.set_signal(Some(&signal));
     let failure = |error| if signal.aborted() { timeout(TIMEOUT_MS) } else { network_error(error) };
     if let Some(body) = body {
-        let headers = web_sys::Headers::new().map_err(network_error)?;
-        headers
-            .set("content-type", "application/json")
-            .map_err(network_error)?;
-        init.set_headers(&headers);
-        init.set_body(&JsValue::from_str(body));
+        set_json_body(&init, body).map_err(network_error)?;
     }
     let answer = JsFuture::from(leptos::prelude::window().fetch_with_str_and_init(url, &init))
         .await

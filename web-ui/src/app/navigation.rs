@@ -21,6 +21,8 @@ const POSITIONS_MAX: usize = 1_000;
 thread_local! {
     /// Scroll position at which the user left each address. The browser would restore it before the content exists.
     static POSITIONS: RefCell<BTreeMap<String, f64>> = const { RefCell::new(BTreeMap::new()) };
+    /// Target of the last link that the user followed from the content of a page.
+    static FOLLOWED_LINK: Cell<Option<Route>> = const { Cell::new(None) };
     /// Position that the page has yet to reach.
     static SCROLL_TARGET: Cell<Option<f64>> = const { Cell::new(None) };
     /// Control whose input has made the current history entry.
@@ -48,6 +50,11 @@ pub struct Navigation {
 /// Returns the navigation of this window.
 pub fn navigation() -> Navigation {
     expect_context()
+}
+
+/// Returns the target of the last link in the content of a page, once. The sidebar and the keyboard have none.
+pub fn take_followed_link() -> Option<Route> {
+    FOLLOWED_LINK.take()
 }
 
 impl Navigation {
@@ -80,6 +87,8 @@ impl Navigation {
                 return;
             };
             event.prevent_default();
+            let is_in_content = link.closest("main").is_ok_and(|main| main.is_some());
+            FOLLOWED_LINK.set(is_in_content.then(|| route.clone()));
             // Such a link changes the state of its page, so the scroll position and the focus stay.
             if link.has_attribute("data-in-place") {
                 navigation.push(&route)
@@ -184,7 +193,7 @@ fn current_route() -> Route {
 }
 
 /// Returns true if a click on a link opens it in this tab. Modifier keys and other buttons open another one.
-pub fn is_plain_click(event: &web_sys::MouseEvent) -> bool {
+fn is_plain_click(event: &web_sys::MouseEvent) -> bool {
     let modified = event.ctrl_key() || event.meta_key() || event.shift_key() || event.alt_key();
     !event.default_prevented() && event.button() == 0 && !modified
 }

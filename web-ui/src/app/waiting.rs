@@ -2,12 +2,7 @@
 
 use std::time::Duration;
 
-use cleave_protocol::api::endpoints;
-use cleave_protocol::api::placement::Accepted;
-use serde::Serialize;
 use wasm_bindgen_futures::JsFuture;
-
-use super::api::{self, problem_text};
 
 /// Maximum time to wait for an effect. It is polled at a fixed interval.
 pub const TIMEOUT_MS: u64 = 90_000;
@@ -41,16 +36,4 @@ pub async fn poll_until<T, F: Future<Output = Result<Option<T>, String>>>(
         sleep(POLL_INTERVAL_MS).await;
         waited += POLL_INTERVAL_MS;
     }
-}
-
-/// Requests a placement and waits until it is active.
-pub async fn submit_placement(wanted: &impl Serialize) -> Result<(), String> {
-    let accepted: Accepted = api::send(&endpoints::PLACE.cast(), wanted)
-        .await
-        .map_err(problem_text)?;
-    let in_force = async || {
-        let status = api::fetch(&endpoints::PLACEMENT).await.map_err(problem_text)?;
-        Ok((status.settled && status.actual_generation >= accepted.generation).then_some(()))
-    };
-    poll_until("the placement", in_force).await
 }

@@ -1,4 +1,4 @@
-//! `Deployment`: adds the participants of a lab to a demo, and removes them again.
+//! `Deployment`: adds the participants of a lab to a demo for the time of a lesson, and removes them.
 
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
@@ -8,6 +8,7 @@ use leptos::task::spawn_local;
 
 use crate::app::api::{self, problem_text};
 use crate::app::components::async_state;
+use crate::app::lesson::Lesson;
 use crate::app::live::live;
 use crate::app::optional::{ListSignal, OptionalSignal};
 
@@ -15,6 +16,7 @@ use crate::app::optional::{ListSignal, OptionalSignal};
 pub struct Deployment {
     /// Name of the lab.
     lab: &'static str,
+    lesson: Lesson,
     /// Participants that the node can deploy. Empty unless it is a demo, and `None` until that is known.
     handlers: RwSignal<Option<Vec<HandlerName>>>,
     /// Number of them that serve.
@@ -25,7 +27,7 @@ pub struct Deployment {
 }
 
 impl Deployment {
-    pub fn new(lab: &'static str) -> Self {
+    pub fn new(lab: &'static str, lesson: Lesson) -> Self {
         let handlers = RwSignal::new(None::<Vec<HandlerName>>);
         spawn_local(async move {
             let labs = api::fetch(&endpoints::LABS).await.map(|page| page.items);
@@ -44,6 +46,7 @@ impl Deployment {
         let is_requested = RwSignal::new(false);
         let deployment = Self {
             lab,
+            lesson,
             handlers,
             serving,
             is_requested,
@@ -80,13 +83,15 @@ impl Deployment {
         self.error.set(None);
         spawn_local(async move {
             let outcome = if is_deployed {
-                api::fetch(&endpoints::DEPLOY_LAB.at(self.lab)).await
+                self.lesson.start_lab(self.lab).await
             } else {
-                api::fetch(&endpoints::DELETE_LAB.at(self.lab)).await
+                api::fetch(&endpoints::DELETE_LAB.at(self.lab))
+                    .await
+                    .map_err(problem_text)
             };
-            if let Err(problem) = outcome {
+            if let Err(text) = outcome {
                 let _ = self.is_requested.try_set(false);
-                let _ = self.error.try_set(Some(problem_text(problem)));
+                let _ = self.error.try_set(Some(text));
             }
         });
     }
@@ -107,7 +112,7 @@ impl Deployment {
             view! { <p class="soft" role="status"><span class="pulse" aria-hidden="true"></span>{progress}</p> }.into_any()
         } else if size > 0 {
             view! {
-                <p class="soft">{format!("It adds {size} handlers to this demo. You can remove them again.")}</p>
+                <p class="soft">{format!("It adds {size} handlers to this demo, until you leave by the menu or close the tab.")}</p>
                 <p><button class="btn go" data-action="deploy-lab" on:click=move |_| self.request(true)>{label}</button></p>
             }
             .into_any()

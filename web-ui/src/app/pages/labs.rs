@@ -16,7 +16,9 @@ use crate::app::browser_storage::{store, stored};
 use crate::app::components::lab_deployment::Deployment;
 use crate::app::components::table::{self, Column};
 use crate::app::components::{async_state, badges, step_list};
+use crate::app::lesson::Lesson;
 use crate::app::live::{FetchState, Live, live};
+use crate::app::optional::ListSignal;
 use crate::app::shell;
 use crate::app::waiting::{TIMEOUT_MS, sleep};
 use crate::labs::{self, Action, END_FAULTS, LABS, Lab, LabStep, Participant, Run, Verdict};
@@ -68,14 +70,19 @@ struct StepPage {
 pub fn overview() -> AnyView {
     shell::set_title("Labs");
     let done = labs::read_done(&stored(DONE_KEY));
+    let handlers = live().handlers;
     let card = |lab: &'static Lab| {
         let count = done.iter().filter(|(id, _)| id == lab.id).count();
         let progress = format!("{count} of {} steps done", lab.steps.len());
+        let running = move || {
+            let is_running = handlers.any_item(|handler| participants::role(lab, handler).is_some());
+            is_running.then(|| view! { " · "<b data-running="">"running"</b> })
+        };
         view! {
             <a class="card lab-link" data-lab=lab.id data-row="" href=Route::Lab(lab.id.to_owned(), None).path()>
                 <h2>{lab.title}</h2>
                 <p>{lab.question}</p>
-                <p class="soft small">{progress}</p>
+                <p class="soft small">{progress}{running}</p>
             </a>
         }
     };
@@ -116,7 +123,7 @@ pub fn page(id: &str, number: Option<u8>) -> AnyView {
         done: RwSignal::new(done),
     };
     participants::poll(lab, participants);
-    let deployment = Deployment::new(lab.id);
+    let deployment = Deployment::new(lab.id, Lesson::Labs);
     let handlers = live().handlers;
     // The states change all the time, and the buttons must stay.
     let is_empty = Memo::new(move |_| page.participants.with(Vec::is_empty));
@@ -139,8 +146,10 @@ pub fn page(id: &str, number: Option<u8>) -> AnyView {
         page.done
             .with(|done| done.iter().any(|(id, step)| id == lab.id && *step == number))
     };
+    // The link in the sidebar would end the lab.
+    let map = move || (!is_empty.get()).then(|| view! { <a class="btn" href="/">"Show on the map"</a> });
     view! {
-        {badges::page_header(format!("{}: {}", lab.title, step.title), lab.question, deployment.controls())}
+        {badges::page_header(format!("{}: {}", lab.title, step.title), lab.question, (map, deployment.controls()))}
         <div class="lab">
             <div class="stack">
                 {step_list::list(titles, number, route, is_done)}
@@ -271,8 +280,9 @@ impl StepPage {
     /// Ends the faults of the attempt that missed the effect, so that the next one begins like the first.
     fn prepare_repeat(self) {
         self.reset(0, ActionState::Running);
+        let participants = self.participants.get_untracked();
         spawn_local(async move {
-            let ended = actions::perform(self.lab, &END_FAULTS, &[]).await;
+            let ended = actions::perform(self.lab, &END_FAULTS, &participants).await;
             self.live.fetch_faults();
             let _ = self
                 .state

@@ -1,15 +1,13 @@
 //! Learn page: a tour in ten steps. Each step changes or measures the running system and shows the result.
 //!
-//! The address holds the step. The browser stores the completed steps. `settings` restores everything that the steps
-//! change.
+//! The address holds the step. The browser stores the completed steps. What the steps change ends with a lease.
 
 mod actions;
-pub mod bar;
+mod changes;
 mod load_spike;
 mod overhead;
 mod protocols;
 mod result;
-mod settings;
 mod shop;
 
 use leptos::prelude::*;
@@ -18,6 +16,7 @@ use leptos::task::spawn_local;
 use self::result::StepResult;
 use crate::app::browser_storage::{store, stored};
 use crate::app::components::{async_state, badges, step_list};
+use crate::app::lesson::Lesson;
 use crate::app::live::{Live, live};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::shell;
@@ -41,8 +40,6 @@ struct Tutorial {
     number: u8,
     done: RwSignal<Vec<u8>>,
     state: RwSignal<StepState>,
-    /// True if there are settings to restore.
-    can_undo: RwSignal<bool>,
 }
 
 /// Returns the page of a step. Without a number, that is the first step that was not completed.
@@ -57,7 +54,6 @@ pub fn page(number: Option<u8>) -> AnyView {
         number,
         done: RwSignal::new(done),
         state: RwSignal::new(StepState::Idle),
-        can_undo: RwSignal::new(settings::is_changed()),
     };
     let about = move || match tutorial.done.with(Vec::len) {
         0 => "Ten short steps. Each one runs for real on this system.".to_owned(),
@@ -140,7 +136,6 @@ fn start(tutorial: Tutorial) {
             }
             Err(text) => StepState::Failed(text),
         };
-        let _ = tutorial.can_undo.try_set(settings::is_changed());
         let _ = tutorial.state.try_set(outcome);
     });
 }
@@ -168,19 +163,18 @@ fn state_view(tutorial: Tutorial, step: &'static TutorialStep) -> AnyView {
     }
 }
 
-/// Returns the button that restores the settings from before the tour.
+/// Returns the button that ends the changes of the tour.
 fn undo_button(tutorial: Tutorial) -> AnyView {
     let press = move |_| {
         spawn_local(async move {
-            if let Err(text) = settings::restore().await {
+            if let Err(text) = Lesson::Tour.end().await {
                 let _ = tutorial.state.try_set(StepState::Failed(text));
             }
-            let _ = tutorial.can_undo.try_set(settings::is_changed());
         });
     };
     (move || {
-        tutorial.can_undo.get().then(|| {
-            view! { <button class="btn" data-action="undo" title="Restore the settings from before the tour" on:click=press>"Undo the changes"</button> }
+        Lesson::Tour.has_changes().then(|| {
+            view! { <button class="btn" data-action="undo" title="Return to your own settings" on:click=press>"Undo the changes"</button> }
         })
     })
     .into_any()

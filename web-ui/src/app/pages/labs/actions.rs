@@ -4,7 +4,7 @@ mod measured_order;
 
 use cleave_protocol::api::calls::{CallReply, CallRequest};
 use cleave_protocol::api::faults::HandlerFault;
-use cleave_protocol::api::{Page, endpoints};
+use cleave_protocol::api::lessons::LessonChange;
 use cleave_protocol::{HandlerName, TraceId};
 use futures_util::future::join_all;
 use leptos::prelude::*;
@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use self::measured_order::MeasuredOrder;
 use crate::app::api::{self, problem_text};
+use crate::app::lesson::Lesson;
 use crate::app::waiting::sleep;
 use crate::format;
 use crate::labs::commit::OrderCost;
@@ -50,8 +51,13 @@ pub async fn perform(
     let selected = (action.selected)(participants);
     match action.effect {
         LabEffect::Resume => {
-            api::fetch(&endpoints::CLEAR_FAULTS).await.map_err(problem_text)?;
-            Ok(text("All injected faults have ended."))
+            let names = participants
+                .iter()
+                .filter_map(|one| HandlerName::parse(&one.name).ok());
+            Lesson::Labs
+                .change(LessonChange::EndFaults(names.collect()))
+                .await?;
+            Ok(text("The faults that this lab has injected have ended."))
         }
         _ if selected.is_empty() => Err(NOBODY.to_owned()),
         LabEffect::Call { function, arguments } => {
@@ -154,9 +160,8 @@ fn text(text: &str) -> ActionResult {
     }
 }
 
-pub async fn inject(items: Vec<HandlerFault>) -> Result<(), String> {
-    let injected = api::send(&endpoints::SET_FAULTS, &Page { items, next: None }).await;
-    injected.map(drop).map_err(problem_text)
+pub async fn inject(faults: Vec<HandlerFault>) -> Result<(), String> {
+    Lesson::Labs.change(LessonChange::Inject(faults)).await
 }
 
 async fn call(callee: &Participant, function: &str, arguments: &Value) -> Result<CallReply, String> {

@@ -61,7 +61,7 @@ pub fn poll(lab: &'static Lab, participants: RwSignal<Vec<Participant>>) {
 }
 
 /// Returns the interface with which a handler takes part in a lab.
-fn role(lab: &'static Lab, handler: &Handler) -> Option<&'static str> {
+pub fn role(lab: &'static Lab, handler: &Handler) -> Option<&'static str> {
     let mut interfaces = lab.interfaces.iter().copied();
     interfaces.find(|interface| {
         let mut exports = handler.exports.iter();

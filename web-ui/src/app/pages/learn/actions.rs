@@ -1,23 +1,25 @@
 //! Actions of the tour's steps. They change the placement, call the shop or kill a process, and measure the effect. Each
 //! one checks the claims of its text on its own calls.
 //!
-//! All actions use the public API. `settings` changes the placement and restores it.
+//! All actions use the public API. Their changes end with the tour's lease, see `changes`.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
 use cleave_protocol::api::endpoint::Endpoint;
 use cleave_protocol::api::endpoints;
+use cleave_protocol::api::lessons::LessonChange;
 use cleave_protocol::api::nodes::{Node, NodeState};
-use cleave_protocol::api::queues::{Message, Paused};
-use cleave_protocol::{CallerStages, Span, TraceId, Transport};
+use cleave_protocol::api::queues::Message;
+use cleave_protocol::{CallerStages, HandlerName, Span, TraceId, Transport};
 use leptos::task::spawn_local;
 use serde_json::json;
 
+use super::changes::{change_placement, pause_emails, queue_emails};
 use super::result::StepResult;
-use super::settings::{change_placement, queue_emails};
 use super::{load_spike, overhead, protocols, shop};
 use crate::app::api::{self, problem_text};
+use crate::app::lesson::Lesson;
 use crate::app::waiting::{TIMEOUT_MS, poll_until, sleep};
 use crate::format;
 use crate::steps;
@@ -26,6 +28,8 @@ use crate::steps;
 const SAMPLE_CALLS: usize = 12;
 /// Time for which an email is held in its queue, in ms.
 const PAUSE_MS: u64 = 1_000;
+/// Longest pause of the queue while the order is placed, in ms. It also ends if the page is reloaded meanwhile.
+const ORDER_PAUSE_MS: u64 = 10_000;
 /// One-way delay to the distant catalog, in ms.
 const DISTANCE_MS: u64 = 20;
 /// Edges that the tour uses.
@@ -220,6 +224,8 @@ fn has_catalog(node: &Node) -> bool {
 }
 
 async fn kill_node(report: OnProgress<'_>) -> Result<StepResult, String> {
+    // Otherwise the catalog could keep a process of the user, which the node would refuse to kill.
+    move_together(report).await?;
     split_catalog(report).await?;
     let catalog = async || {
         let nodes = get(&endpoints::NODES).await?;
@@ -227,8 +233,8 @@ async fn kill_node(report: OnProgress<'_>) -> Result<StepResult, String> {
     };
     let before = poll_until("the catalog's node", catalog).await?;
     report(format!("Killing process {} …", before.pid));
-    let killed = api::fetch(&endpoints::KILL_NODE.at(&before.name)).await;
-    killed.map_err(problem_text)?;
+    let handler = HandlerName::parse("catalog").map_err(|error| error.to_string())?;
+    Lesson::Tour.change(LessonChange::Kill(handler)).await?;
     let began = js_sys::Date::now();
     let mut failed = 0_u64;
     let mut others_failed = 0_u64;
@@ -333,15 +339,10 @@ async fn follow_queued_message(report: OnProgress<'_>) -> Result<StepResult, Str
     queue_emails(report).await?;
     report("Placing an order …".to_owned());
     let product = shop::first_product().await?;
-    let pause = async |paused| {
-        let sent = api::send(&endpoints::PAUSE_QUEUE.at(EMAIL_QUEUE), &Paused { paused }).await;
-        sent.map_err(problem_text)
-    };
-    pause(true).await?;
+    pause_emails(ORDER_PAUSE_MS).await?;
     let reply = shop::buy(&product, 0, "wren@harbour.example").await;
-    sleep(PAUSE_MS).await;
     // Also after an order that failed.
-    pause(false).await?;
+    pause_emails(PAUSE_MS).await?;
     let reply = reply?;
     report("Sending the email …".to_owned());
     let (detail, linked) = shop::wait_for_trace(reply.trace_id, |detail| {

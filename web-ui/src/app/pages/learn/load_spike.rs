@@ -8,8 +8,8 @@ use leptos::task::spawn_local;
 use serde_json::json;
 
 use super::actions::{EMAIL_QUEUE, OnProgress, get};
+use super::changes::{change_placement, queue_emails};
 use super::result::StepResult;
-use super::settings::{change_placement, queue_emails};
 use super::shop;
 use crate::app::waiting::{TIMEOUT_MS, sleep};
 use crate::format;
@@ -115,7 +115,7 @@ fn emails(count: u64) -> String {
 }
 
 /// Returns the number of emails that are not sent yet.
-pub async fn queue_depth() -> Result<u64, String> {
+async fn queue_depth() -> Result<u64, String> {
     let queues = get(&endpoints::QUEUES).await?;
     let queue = queues
         .items

@@ -3,7 +3,6 @@
 use cleave_protocol::TraceId;
 use leptos::prelude::*;
 
-use super::bar;
 use super::protocols::Comparison;
 use crate::app::components::badges;
 use crate::app::components::table::{self, Column};
@@ -92,7 +91,7 @@ impl StepResult {
         let links: Vec<_> = self
             .links
             .into_iter()
-            .map(|(href, label)| view! { <a class="btn small" data-link="" href=href on:click=|event| bar::follow_result(&event)>{label}</a> })
+            .map(|(href, label)| view! { <a class="btn small" data-link="" href=href>{label}</a> })
             .collect();
         view! {
             <p class="proof-finding">{if self.missed.is_some() { "The effect did not occur.".to_owned() } else { self.headline }}</p>

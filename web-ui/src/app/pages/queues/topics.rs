@@ -10,6 +10,7 @@ use leptos::prelude::*;
 use crate::app::components::async_state;
 use crate::app::components::lab_deployment::Deployment;
 use crate::app::components::table::{self, Column};
+use crate::app::lesson::Lesson;
 use crate::app::live::{FetchState, fetch_items_into, fetch_repeatedly};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::pages::queue::send::{self, Target};
@@ -42,9 +43,6 @@ const COLUMNS: [Column<'static>; 6] = [
     ),
 ];
 
-const EXAMPLE: &str = "Publish a message to news: both subscribers log it. Stop one of the two handlers and publish again: \
-                       its queue keeps the message, and the other does not wait.";
-
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 
 type Topics = RwSignal<FetchState<Vec<Topic>>>;
@@ -54,7 +52,7 @@ pub fn card() -> AnyView {
     let read = move || fetch_items_into(topics, endpoints::TOPICS);
     fetch_repeatedly(read, REFRESH_INTERVAL);
 
-    let example = Deployment::new("pubsub");
+    let example = Deployment::new("pubsub", Lesson::Topics);
     let empty = move || {
         if example.is_available() {
             return example.offer_as("No topics yet, but there is an example", "Try publish/subscribe");
@@ -71,7 +69,10 @@ pub fn card() -> AnyView {
             {async_state::list(topics, read, empty, move || table(topics))}
             <div class="topic-example">
                 <Show when=move || example.is_running()>
-                    <p class="small soft">{EXAMPLE}</p>
+                    <p class="small soft">
+                        "Publish a message to news: both subscribers log it. Stop "<a href="/handlers/search-1">"search-1"</a>
+                        " and publish again: its queue keeps the message, and the other does not wait."
+                    </p>
                 </Show>
                 {example.controls()}
             </div>
