@@ -221,7 +221,7 @@ async fn show(remote: &Remote, selector: &Selector, details: bool, file: Option<
     }
     let first_lines = endpoints::LOGS.with("trace", id).with("after", 0);
     let lines = client.fetch(&first_lines.with("limit", LINES_MAX)).await?;
-    let lines = log_lines::render(&detail.summary, lines, &log_lines::guest_events(&detail.spans));
+    let lines = log_lines::render(&detail.summary, lines, &detail.spans);
     let folding = if details { Folding::default() } else { Folding::fetch(&client, id).await? };
     print(&format!("{}{lines}", tree::render(&detail, &folding)))
 }

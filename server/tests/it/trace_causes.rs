@@ -1,6 +1,9 @@
 //! A trace says why a call has crashed and why it was slow, also if its request was not sampled.
 
 mod guest_spans;
+mod imported;
+mod profiles;
+mod source_lines;
 mod waits;
 
 use std::collections::BTreeSet;
@@ -8,7 +11,7 @@ use std::fs;
 
 use cleave_protocol::api::traces::TraceDetail;
 use cleave_protocol::profile::Profile;
-use cleave_protocol::{Span, SpanStatus, TraceId};
+use cleave_protocol::{Span, SpanKind, SpanStatus, TraceId};
 use serde_json::{Value, json};
 
 use crate::support::{CommandOutput, Home, Req, UserModules, cleave, componentize, wait_for};
@@ -198,9 +201,7 @@ fn two_functions_get_their_shares_of_a_slow_call() {
         let profile = spans(&home, &id).iter().find_map(Profile::of).unwrap();
         let share = |name: &str| {
             let function = profile.functions.iter().find(|function| function.name == name);
-            function.map_or(0.0, |function| {
-                f64::from(function.total) / f64::from(profile.samples)
-            })
+            function.map_or(0.0, |function| function.total_us as f64 / profile.time_us as f64)
         };
         assert_eq!(profile.functions[0].name, "count");
         assert!(
@@ -211,7 +212,7 @@ fn two_functions_get_their_shares_of_a_slow_call() {
 }
 
 #[test]
-fn caller_gets_no_samples_for_the_time_of_its_callee() {
+fn profile_of_a_caller_has_none_of_the_time_of_its_callee() {
     let home = start(
         "[traces]\nsampling = \"all\"\n[ingress]\ntimeout = \"60s\"\n",
         "(call $work (i32.const 1))",
@@ -224,8 +225,14 @@ fn caller_gets_no_samples_for_the_time_of_its_callee() {
     let id = response.header("x-trace-id");
     wait_shown(&home, id, "43 spans");
     let spans = spans(&home, id);
-    let mut of_caller = spans.iter().filter(|span| span.handler.as_str() == "kiosk");
-    assert_eq!(of_caller.find_map(Profile::of), None);
+    let served_by = |handler: &'static str| {
+        let spans = spans.iter();
+        spans.filter(move |span| span.handler.as_str() == handler && span.kind == SpanKind::Server)
+    };
+    let caller = served_by("kiosk").next().unwrap();
+    let callee_ns: u64 = served_by("pricing").map(|span| span.duration_ns).sum();
+    let profiled_ns = Profile::of(caller).map_or(0, |profile| profile.time_us * 1_000);
+    assert!(profiled_ns + callee_ns <= caller.duration_ns, "{caller:?}");
 }
 
 #[test]

@@ -27,6 +27,7 @@ pub mod environment;
 pub mod error_chain;
 pub mod file_head;
 pub mod histogram;
+pub mod important;
 pub mod loopback;
 pub mod lru;
 pub mod open_files;

@@ -15,6 +15,7 @@ mod exports;
 pub mod interfaces;
 pub mod marks;
 pub mod platforms;
+pub mod refusal;
 mod release_candidate;
 mod remotable;
 mod type_sizes;
@@ -116,12 +117,8 @@ fn check_sections(component: &[u8]) -> Result<(), Rejection> {
 }
 
 fn extract_wit<'a>(component: Cow<'a, [u8]>, wit_folder: Option<&Path>) -> Result<Inspected<'a>, Rejection> {
-    let mut decoded = wit_component::decode(&component).map_err(|error| {
-        Rejection::new(
-            format!("it is no valid component: {error:#}"),
-            "build it again with a current toolchain; drafts of WASI 0.3 had another encoding",
-        )
-    })?;
+    let mut decoded = wit_component::decode(&component)
+        .map_err(|error| refusal::of_wit_reader(&component, &format!("{error:#}")))?;
     if let DecodedWasm::Component(resolve, _) = &mut decoded {
         comments::restore(resolve, &component, wit_folder)?;
     }

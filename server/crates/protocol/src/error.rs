@@ -89,7 +89,7 @@ impl CallError {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             code,
-            message: truncate_middle(message.into()),
+            message: truncate_middle(message.into(), MESSAGE_BYTES_MAX),
             detail: None,
             unsent: false,
             cut_by_drain: false,
@@ -125,18 +125,16 @@ impl CallError {
             .filter(|stack| has_run && stack.contains(' '))
     }
 
-    /// Adds details, truncated to four times [`MESSAGE_BYTES_MAX`].
+    /// Adds details. Long ones are [shortened](crate::stack_text::shorten) as a stack is.
     #[must_use]
     pub fn with_detail(mut self, detail: impl Into<String>) -> Self {
-        let mut detail = detail.into();
-        truncate(&mut detail, 4 * MESSAGE_BYTES_MAX);
-        self.detail = Some(detail);
+        self.detail = Some(crate::stack_text::shorten(&detail.into()).into_owned());
         self
     }
 
     /// Adds a clause to the message, which stays within its limit.
     pub fn add_remark(&mut self, remark: &str) {
-        self.message = truncate_middle(format!("{}; {remark}", self.message));
+        self.message = truncate_middle(format!("{}; {remark}", self.message), MESSAGE_BYTES_MAX);
     }
 
     /// Marks that the call never left this process, so that even an unreachable callee did not run.
@@ -156,25 +154,16 @@ impl CallError {
     }
 }
 
-fn truncate_middle(message: String) -> String {
+/// Returns a text of at most `bytes_max`, which must be more than a few. A longer one loses its middle, with a mark.
+pub fn truncate_middle(text: String, bytes_max: usize) -> String {
     const GAP: &str = " … ";
-    if message.len() <= MESSAGE_BYTES_MAX {
-        return message;
+    if text.len() <= bytes_max {
+        return text;
     }
-    let bytes_kept = MESSAGE_BYTES_MAX - GAP.len();
-    let head = message.floor_char_boundary(bytes_kept / 2);
-    let tail = message.ceil_char_boundary(message.len() - (bytes_kept - head));
-    [&message[..head], GAP, &message[tail..]].concat()
-}
-
-fn truncate(text: &mut String, bytes_max: usize) {
-    if text.len() > bytes_max {
-        let end = (0..=bytes_max)
-            .rev()
-            .find(|at| text.is_char_boundary(*at))
-            .unwrap_or(0);
-        text.truncate(end);
-    }
+    let bytes_kept = bytes_max - GAP.len();
+    let head = text.floor_char_boundary(bytes_kept / 2);
+    let tail = text.ceil_char_boundary(text.len() - (bytes_kept - head));
+    [&text[..head], GAP, &text[tail..]].concat()
 }
 
 #[cfg(test)]

@@ -32,6 +32,7 @@ pub mod policy;
 pub mod profile;
 pub mod readable;
 pub mod span;
+pub mod stack_text;
 pub mod steps;
 pub mod suggest;
 pub mod trace;

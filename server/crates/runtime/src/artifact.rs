@@ -23,6 +23,7 @@ use super::cache::InMemory;
 use super::engine::EngineKind;
 use super::files::unpacked::Unpacked;
 use super::message_consumer::is_consumer;
+use super::source_places::SourcePlaces;
 use super::{host, program};
 
 /// The interface that an HTTP handler exports.
@@ -39,6 +40,7 @@ pub struct Artifact {
     pub(super) component: Component,
     /// The compiled code for child processes, if it could not be written to disk.
     pub(super) in_memory: Option<InMemory>,
+    pub(super) places: Arc<SourcePlaces>,
     /// The read-only folders.
     pub files: Unpacked,
     /// Interfaces that other handlers can call.
@@ -228,6 +230,7 @@ impl Artifact {
             engine: kind,
             component,
             in_memory: None,
+            places: Arc::default(),
             files: Unpacked::default(),
             exports,
             left_out,

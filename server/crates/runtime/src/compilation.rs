@@ -9,10 +9,12 @@ use cleave_inspect::required_engine;
 use tokio_util::sync::CancellationToken;
 
 use super::artifact::Artifact;
+use super::component_store::ComponentStore;
 use super::engine::EngineKind;
 use super::files::Sections;
 use super::files::unpacked::{Unpacked, is_unpacked};
 use super::markers::Marker;
+use super::source_places::{self, SourcePlaces};
 use super::{Error, Runtime, host, spin_headers};
 
 impl Runtime {
@@ -73,9 +75,15 @@ impl Runtime {
         if spin_headers::are_expected_by(wasm) {
             self.markers.set(&hash, Marker::SpinHeaders);
         }
-        // Other machines may need the component even if this one has its code.
-        if let Some(store) = &self.component_store {
-            store.insert(&hash, wasm);
+        let has_dwarf = source_places::may_have_dwarf(wasm);
+        if has_dwarf {
+            self.markers.set(&hash, Marker::Dwarf);
+        }
+        // Other machines may need the component even if this one has its code. Stacks need its DWARF.
+        match &self.component_store {
+            Some(store) => store.insert(&hash, wasm),
+            None if has_dwarf => ComponentStore::new(self.cache.directory()).insert(&hash, wasm),
+            None => {}
         }
         hash
     }
@@ -121,6 +129,10 @@ impl Runtime {
         // Linking reports the same error, with the handler's name.
         let _ = host::unsupported::mark_mismatches(base, &mut artifact);
         artifact.expects_new_instances &= !self.markers.has(&artifact.hash, Marker::Reuse);
+        if self.markers.has(&artifact.hash, Marker::Dwarf) {
+            let component = ComponentStore::new(self.cache.directory()).path(&artifact.hash);
+            artifact.places = Arc::new(SourcePlaces::of(component));
+        }
         let artifact = Arc::new(artifact);
         let mut in_use = self.artifacts.lock();
         in_use.retain(|_, artifact| artifact.strong_count() > 0);

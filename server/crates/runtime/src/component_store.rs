@@ -74,7 +74,7 @@ impl ComponentStore {
         self.in_memory.lock().retain(|hash, _| in_use.contains(hash));
     }
 
-    fn path(&self, hash: &str) -> PathBuf {
+    pub(super) fn path(&self, hash: &str) -> PathBuf {
         self.directory.join(format!("{hash}{COMPONENT_SUFFIX}"))
     }
 }

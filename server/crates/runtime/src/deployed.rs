@@ -34,6 +34,7 @@ use super::pool::InstancePool;
 use super::scheduling::{LoadScore, Turns};
 use super::settings::SettingsSource;
 use super::shared::{self, HttpExport, InstanceSpec, SharedPool};
+use super::source_places::SourcePlaces;
 use super::store_state::StoreState;
 
 /// A linked version of a handler.
@@ -82,6 +83,7 @@ pub(super) struct HandlerContext<'d> {
     pub(super) policy: &'d Arc<HandlerPolicy>,
     /// What the handler was denied. Each is logged once.
     pub(super) denials: &'d Arc<Denials>,
+    pub(super) places: &'d Arc<SourcePlaces>,
     /// The counters of the handler's instances.
     pub(super) stats: &'d Arc<InstanceStats>,
     pub(super) kill_switch: &'d Arc<KillSwitch>,
@@ -127,6 +129,7 @@ impl LinkContext<'_> {
             handler: handler_context.handler.clone(),
             policy: Arc::clone(handler_context.policy),
             denials: Arc::clone(handler_context.denials),
+            places: Arc::clone(handler_context.places),
             stats: Arc::clone(handler_context.stats),
             kill_switch: Arc::clone(handler_context.kill_switch),
             settings: Arc::clone(settings),
@@ -159,6 +162,7 @@ impl Deployed {
             handler: &self.name,
             policy: &self.policy,
             denials: &self.denials,
+            places: &self.artifact.places,
             stats: self.stats(),
             kill_switch: &self.kill_switch,
             tasks: &self.tasks,
@@ -216,6 +220,7 @@ impl Deployed {
             handler: &name,
             policy: &policy,
             denials: &denials,
+            places: &artifact.places,
             stats: &stats,
             kill_switch: &kill_switch,
             tasks: link_context.tasks,

@@ -36,7 +36,7 @@ pub const TABLE_ELEMENTS_MAX: u32 = 400_000;
 /// The stack size of a guest in bytes. The engine has one size for all guests.
 pub const STACK_BYTES: usize = 512 << 10;
 /// The most frames of a captured stack, from the innermost one. A panic in Rust needs about ten for itself.
-const FRAMES_MAX: usize = 64;
+pub(super) const FRAMES_MAX: usize = 256;
 /// The address space in bytes that the trial reservation requests. Small containers refuse it.
 const RESERVATION_PROBE_BYTES: usize = 1 << 42;
 

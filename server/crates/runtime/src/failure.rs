@@ -10,7 +10,7 @@ use cleave_call::telemetry::redact_error;
 use cleave_protocol::format::duration;
 use cleave_protocol::http_call::HEADERS_MAX;
 use cleave_protocol::{CallError, ErrorCode, HandlerName};
-use cleave_stacks::GuestException;
+use cleave_stacks::{ErrorOutput, GuestException};
 use wasmtime::Trap;
 use wasmtime_wasi::I32Exit;
 
@@ -70,7 +70,11 @@ fn explain_call_error(
     }
     let trap = error.downcast_ref::<Trap>();
     if trap == Some(&Trap::Interrupt) {
-        return interrupted(context, what).with_detail(guest_stack::describe(error.downcast_ref(), None));
+        return interrupted(context, what).with_detail(guest_stack::describe(
+            error.downcast_ref(),
+            None,
+            &guest.places,
+        ));
     }
     let cause = match trap {
         Some(trap) => trap.to_string(),
@@ -95,11 +99,11 @@ fn explain_abort(guest: &mut StoreState, error: &wasmtime::Error) -> (Option<Str
     let is_abort = error.downcast_ref::<Trap>() == Some(&Trap::UnreachableCodeReached)
         || error.downcast_ref::<I32Exit>().is_some();
     if !is_abort {
-        return (None, guest_stack::describe(backtrace, None));
+        return (None, guest_stack::describe(backtrace, None, &guest.places));
     }
 
-    let exception = GuestException::find(guest.call.error_lines.make_contiguous());
-    let stack = guest_stack::describe(backtrace, exception.as_ref());
+    let exception = GuestException::find(&guest.call.error_lines);
+    let stack = guest_stack::describe(backtrace, exception.as_ref(), &guest.places);
     let reason = match (exception, &guest.call.last_error) {
         (Some(exception), _) if !exception.stack.is_empty() => Some(exception.message),
         (_, Some(logged)) => Some(logged.clone()),
@@ -157,7 +161,7 @@ pub(super) fn unsupported_call(what: &str, guest: &StoreState, reason: &str) -> 
 pub(super) fn cause_of_error_response(
     context: HandlerContext<'_>,
     guest: &mut StoreState,
-    error_lines: &[String],
+    error_lines: &ErrorOutput,
 ) -> Option<CallError> {
     let exception = GuestException::find(error_lines).filter(|exception| exception.has_frames);
     let message = denied_growth(context, guest).or_else(|| Some(exception.as_ref()?.message.clone()))?;

@@ -1,14 +1,31 @@
 //! Converts the backtraces of wasmtime to the stacks of `cleave-stacks`.
 
 use cleave_stacks::{Frame, GuestException, Interpreter, Stack};
-use wasmtime::WasmBacktrace;
+use wasmtime::{FrameInfo, WasmBacktrace};
+
+use super::engine::FRAMES_MAX;
+use super::source_places::SourcePlaces;
 
 /// Returns the frames, the innermost first.
-pub(super) fn frames(backtrace: &WasmBacktrace) -> impl Iterator<Item = Frame<'_>> {
+fn frames(backtrace: &WasmBacktrace) -> impl Iterator<Item = Frame<'_>> {
     backtrace.frames().iter().map(|frame| Frame {
         index: frame.func_index(),
         symbol: frame.func_name(),
+        offset: frame.module_offset(),
     })
+}
+
+/// Returns the frames that a sample counts for. One that `is_late` follows a long step without a check for ticks, such as
+/// a host call. A function that has only just begun cannot have made that step.
+pub(super) fn sampled_frames(backtrace: &WasmBacktrace, is_late: bool) -> impl Iterator<Item = Frame<'_>> {
+    let skips_first = is_late && matches!(backtrace.frames(), [first, _, ..] if has_just_begun(first));
+    frames(backtrace).skip(usize::from(skips_first))
+}
+
+/// The host calls the guest's allocator for the result of a host call.
+fn has_just_begun(frame: &FrameInfo) -> bool {
+    let is_allocator = |name: &str| name.contains("cabi_realloc") || name.contains("cabi_import_realloc");
+    frame.func_offset() == Some(0) || frame.func_name().is_some_and(is_allocator)
 }
 
 pub(super) fn interpreter(backtrace: &WasmBacktrace) -> Option<Interpreter> {
@@ -19,10 +36,17 @@ pub(super) fn interpreter(backtrace: &WasmBacktrace) -> Option<Interpreter> {
 }
 
 /// Returns the text of a stack, with the exception that the guest has printed. It has nothing of the host.
-pub(super) fn describe(backtrace: Option<&WasmBacktrace>, exception: Option<&GuestException>) -> String {
+pub(super) fn describe(
+    backtrace: Option<&WasmBacktrace>,
+    exception: Option<&GuestException>,
+    places: &SourcePlaces,
+) -> String {
     let stack = backtrace.map(|backtrace| Stack {
         frames: frames(backtrace).collect(),
+        is_incomplete: backtrace.frames().len() >= FRAMES_MAX,
         interpreter: interpreter(backtrace),
     });
-    stack.unwrap_or_default().describe(exception)
+    stack
+        .unwrap_or_default()
+        .describe(exception, |offsets| places.find(offsets))
 }

@@ -22,6 +22,7 @@ use wasmtime::component::{Accessor, Linker, LinkerInstance};
 use super::artifact::{Artifact, ImportedFunction};
 use super::codec::{Lifted, Lowered};
 use super::parts::{Part, ended_error};
+use super::span_details;
 use super::store_state::StoreState;
 
 /// A failed call that the function's type cannot report. It traps the caller.
@@ -272,13 +273,15 @@ async fn call<const R: usize>(
 ) -> wasmtime::Result<Lowered<R>> {
     store.data_mut().call.has_called = true;
     let _waiting = store.data().call.outgoing_time.begin(began);
+    // Copying large arguments is the caller's work.
+    span_details::sample_host_call(&mut store);
+    store.data().cpu_permit.clock.enter_callee();
     let outcome = match outgoing.outgoing_call(store.data_mut(), args, began) {
         Ok((call, None)) => outgoing.route.dispatch(call).await,
         Ok((call, Some(router))) => Box::pin(dispatch_watched(&router, call)).await,
         Err(error) => Err(error),
     };
-    // A callee in this process runs on the same thread, perhaps without any wait.
-    store.data().cpu_permit.resumption.note();
+    store.data().cpu_permit.clock.leave_callee();
     Ok(outgoing.lower(outcome)?)
 }
 

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use cleave_call::dispatch::{BodyStream, boxed_in_place, check_result};
 use cleave_call::telemetry::http_status;
 use cleave_protocol::{CallError, CalleeStages, ErrorCode, http_call};
+use cleave_stacks::ErrorOutput;
 use wasmtime::{AsContextMut as _, Store, UpdateDeadline};
 
 use super::arguments::Arguments;
@@ -454,10 +455,10 @@ impl Instance {
         let ran = since.map(|_| Instant::now());
         self.store.data_mut().end_call();
         let details = self.store.data().call.details.clone();
-        let mut error_lines = Vec::new();
+        let mut error_lines = ErrorOutput::default();
         let mut answered = match outcome {
             Some(Ok(mut handled)) => {
-                error_lines.extend(self.store.data_mut().call.error_lines.drain(..));
+                error_lines = std::mem::take(&mut self.store.data_mut().call.error_lines);
                 self.cpu_permit.release();
                 let context = since.map(|_| self.take_call());
                 Ok(active.result(&mut handled, context, ran))
@@ -534,18 +535,20 @@ async fn run_until_deadline<T, F: Future<Output = wasmtime::Result<T>>>(
     let mut moment = deadline.time();
     let mut timer = executor.deadline_timer(moment);
     let mut taken = deployed.folders.taken();
+    cpu_permit.clock.reset(is_timed);
     std::future::poll_fn(|context| {
         // With a permit that came just now, the guest would run until the next tick, and delay the end of others.
         if cpu_permit.is_preempted() && Instant::now() >= deadline.time() {
             return Poll::Ready(None);
         }
-        cpu_permit.resumption.note();
+        cpu_permit.clock.resume();
         let running = executor.enter_guest();
         let polled = timing::with_timing(is_timed, || future.as_mut().poll(context));
         drop(running);
         if let Poll::Ready(output) = polled {
             return Poll::Ready(Some(output));
         }
+        cpu_permit.clock.pause();
         cpu_permit.release();
         if let Some(Poll::Ready(error)) = taken.as_mut().map(|taken| taken.as_mut().poll(context)) {
             return Poll::Ready(Some(Err(error.into())));

@@ -15,7 +15,7 @@ use std::time::Instant;
 use cleave_call::rejection::{FILE_BYTES_MAX, Rejection};
 use cleave_call::wit_interface;
 use cleave_inspect::Docs;
-use cleave_inspect::{Inspected, inspect_with_comments};
+use cleave_inspect::{Inspected, inspect_with_comments, refusal};
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::wit::Interface;
 
@@ -24,7 +24,7 @@ use super::compile_queue::CompileProgress;
 use super::files::{FolderSources, add_folders};
 use super::grants::{self, HandlerPolicy};
 use super::servable::{check_servable, link_rejection};
-use super::{Error, Runtime};
+use super::{Error, Runtime, job};
 
 /// A component that can be deployed.
 pub struct LoadedComponent {
@@ -117,7 +117,7 @@ impl ComponentFile {
             None => {
                 let cancelled = self.progress.map(|progress| progress.cancelled.clone());
                 let compiled = runtime.compile_until(&self.component, &cancelled.unwrap_or_default());
-                let (artifact, _) = compiled.map_err(compile_rejection)?;
+                let (artifact, _) = compiled.map_err(|error| compile_rejection(&self.component, error))?;
                 let elapsed_ms = began.elapsed().as_millis();
                 (artifact, u64::try_from(elapsed_ms).unwrap_or(u64::MAX))
             }
@@ -160,9 +160,10 @@ pub fn read_file(path: &Path) -> Result<Vec<u8>, Rejection> {
     std::fs::read(path).map_err(unreadable)
 }
 
-fn compile_rejection(error: Error) -> Rejection {
+fn compile_rejection(component: &[u8], error: Error) -> Rejection {
     let remedy = match &error {
         Error::Folders(_) => "free space on the disk if it is full, or build the component again",
+        Error::Compile(job::Error::Failed(reason)) => return refusal::of_engine(component, reason),
         Error::Compile(error) => error.remedy(),
         Error::TooLarge(_) => {
             "build it with fewer or smaller memories and tables, or deploy its components one by one"

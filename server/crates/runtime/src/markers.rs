@@ -18,10 +18,12 @@ pub(super) enum Marker {
     LateStart,
     /// The component may read the headers that Spin adds to requests.
     SpinHeaders,
+    /// Its stacks can have files and lines.
+    Dwarf,
 }
 
 impl Marker {
-    pub(super) const ALL: [Self; 3] = [Self::Reuse, Self::LateStart, Self::SpinHeaders];
+    pub(super) const ALL: [Self; 4] = [Self::Reuse, Self::LateStart, Self::SpinHeaders, Self::Dwarf];
 
     /// Returns the extension of the marker's files.
     pub(super) fn extension(self) -> &'static str {
@@ -29,6 +31,7 @@ impl Marker {
             Self::Reuse => "reuse",
             Self::LateStart => "late-start",
             Self::SpinHeaders => "spin-headers",
+            Self::Dwarf => "dwarf",
         }
     }
 }

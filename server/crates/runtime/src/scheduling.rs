@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::grants::HandlerPolicy;
-use super::ticker::Resumption;
+use super::run_clock::RunClock;
 use super::wait_queue::{NoPlace, Place, WaitQueue};
 
 /// The number of ticks before a running guest first checks its deadline. A short call may see one tick.
@@ -140,7 +140,7 @@ pub(super) struct CpuPermit {
     permit: Mutex<Option<OwnedSemaphorePermit>>,
     /// It is set only together with a permit.
     turn: Mutex<Option<Place>>,
-    pub(super) resumption: Resumption,
+    pub(super) clock: RunClock,
 }
 
 impl CpuPermit {

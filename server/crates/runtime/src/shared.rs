@@ -49,6 +49,7 @@ use super::parts::{Part, ended_error};
 use super::pool::IDLE_FOR_MAX;
 use super::prewarm::PrewarmTarget;
 use super::settings::SettingsSource;
+use super::source_places::SourcePlaces;
 use super::store_state::StoreState;
 use super::wait_queue::{NoPlace, WaitQueue};
 
@@ -69,6 +70,7 @@ pub(super) struct InstanceSpec {
     pub(super) handler: HandlerName,
     pub(super) policy: Arc<HandlerPolicy>,
     pub(super) denials: Arc<Denials>,
+    pub(super) places: Arc<SourcePlaces>,
     pub(super) stats: Arc<InstanceStats>,
     pub(super) kill_switch: Arc<KillSwitch>,
     pub(super) settings: Arc<SettingsSource>,
@@ -93,6 +95,7 @@ impl InstanceSpec {
             handler: &self.handler,
             policy: &self.policy,
             denials: &self.denials,
+            places: &self.places,
             stats: &self.stats,
             kill_switch: &self.kill_switch,
             tasks: &self.tasks,

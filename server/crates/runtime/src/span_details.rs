@@ -12,17 +12,20 @@ use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan, Recorder, http_method};
 use cleave_protocol::format::duration;
 use cleave_protocol::profile::PROFILE;
 use cleave_protocol::span::{STACKTRACE, Value};
-use cleave_protocol::{CallError, ErrorCode, HandlerName, Span, SpanId, SpanKind, SpanStatus};
+use cleave_protocol::{CallError, ErrorCode, HandlerName, Span, SpanId, SpanKind, SpanStatus, stack_text};
 use cleave_stacks::Samples;
 use parking_lot::Mutex;
 use wasmtime::{StoreContextMut, WasmBacktrace};
 
 use super::failure::is_at_deadline;
 use super::guest_stack;
+use super::source_places::SourcePlaces;
 use super::store_state::{CallContext, CallName, StoreState};
 
 /// An unsampled call needs so many samples for a span. That limits those spans to ten in each second of a core.
 const LATE_SPAN_SAMPLES_MIN: u32 = 100;
+/// A guest that has run through so many ticks without noticing one was in a host call or a similar step.
+const LATE_TICKS: u64 = 2;
 /// Least time between the start of a call or its last stack, and the stack of a wait.
 const WAIT_STACK_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -53,6 +56,7 @@ struct Profiler {
 /// Where the guest was seen last.
 struct LastStack {
     backtrace: WasmBacktrace,
+    places: Arc<SourcePlaces>,
     taken_at: Instant,
     activity: Activity,
 }
@@ -142,24 +146,43 @@ pub(super) fn wait_stack_due(call: &CallContext) -> Instant {
 /// Keeps the stack of the current call, which waits.
 pub(super) fn note_wait(store: &mut StoreContextMut<'_, StoreState>, since: Instant) {
     let backtrace = WasmBacktrace::capture(&*store);
+    let stack = LastStack::new(backtrace, store.data(), Activity::Waiting { since });
     let collected = store.data_mut().call.details.0.get_or_insert_default();
-    collected.lock().last_stack = Some(LastStack {
-        backtrace,
-        taken_at: Instant::now(),
-        activity: Activity::Waiting { since },
-    });
+    collected.lock().last_stack = Some(stack);
 }
 
-/// Samples the stack of the current call, at a tick.
+/// Samples the stack of the current call at a tick, after which it yields its thread.
 pub(super) fn sample(store: &mut wasmtime::StoreHookState<'_, StoreState>) {
-    if !store.data().cpu_permit.resumption.is_before_tick() {
-        return;
+    if store.data().cpu_permit.clock.ticks_run() > 0 {
+        let backtrace = WasmBacktrace::capture(&*store);
+        add_sample(store.data_mut(), backtrace);
     }
+    store.data().cpu_permit.clock.preempt();
+}
 
-    let backtrace = WasmBacktrace::capture(&*store);
-    let guest = store.data_mut();
+/// Samples the stack at the end of a host call, if that has taken long. By the guest's next check for ticks, the function
+/// that has made the call may have returned.
+pub(super) fn sample_host_call(store: &mut StoreContextMut<'_, StoreState>) {
+    if store.data().cpu_permit.clock.ticks_run() >= LATE_TICKS {
+        let backtrace = WasmBacktrace::capture(&*store);
+        add_sample(store.data_mut(), backtrace);
+    }
+}
+
+fn add_sample(guest: &mut StoreState, backtrace: WasmBacktrace) {
+    let clock = &guest.cpu_permit.clock;
+    let is_late = clock.ticks_run() >= LATE_TICKS;
+    // The calls of a shared instance have one clock.
+    let own_since = guest
+        .call
+        .details
+        .last_stack_at()
+        .filter(|_| guest.active_calls.running.is_some());
+    let time = clock.take().min(own_since.unwrap_or(guest.call.began).elapsed());
+
+    let stack = LastStack::new(backtrace, guest, Activity::Running);
     let collected = Arc::clone(guest.call.details.0.get_or_insert_default());
-    let (count, first_at) = collected.lock().add_sample(backtrace);
+    let (count, first_at) = collected.lock().add_sample(stack, time, is_late);
 
     // The trace keeps the request and the caller's span of so slow a call. Only this span can say why it is slow.
     let is_slow = count >= LATE_SPAN_SAMPLES_MIN && first_at.elapsed() > ALWAYS_SLOW;
@@ -242,24 +265,20 @@ fn abandoned(handler: &HandlerName) -> SpanStatus {
 
 impl Collected {
     /// Returns the number of samples, and the time of the first.
-    fn add_sample(&mut self, backtrace: WasmBacktrace) -> (u32, Instant) {
-        let now = Instant::now();
+    fn add_sample(&mut self, stack: LastStack, time: Duration, is_late: bool) -> (u32, Instant) {
+        let now = stack.taken_at;
         let earlier = self.profile.take();
         let (mut samples, first_at) =
             earlier.map_or_else(|| (Samples::default(), now), |one| (one.samples, one.first_at));
-        samples.add(guest_stack::frames(&backtrace));
+        samples.add(guest_stack::sampled_frames(&stack.backtrace, is_late), time);
         // The search costs more than a sample.
         if samples.interpreter.is_none() && samples.count().is_power_of_two() {
-            samples.interpreter = guest_stack::interpreter(&backtrace);
+            samples.interpreter = guest_stack::interpreter(&stack.backtrace);
         }
 
         let count = samples.count();
         self.profile = Some(Box::new(Profiler { samples, first_at }));
-        self.last_stack = Some(LastStack {
-            backtrace,
-            taken_at: now,
-            activity: Activity::Running,
-        });
+        self.last_stack = Some(stack);
         (count, first_at)
     }
 
@@ -322,6 +341,15 @@ impl Collected {
 }
 
 impl LastStack {
+    fn new(backtrace: WasmBacktrace, guest: &StoreState, activity: Activity) -> Self {
+        Self {
+            backtrace,
+            places: Arc::clone(&guest.places),
+            taken_at: Instant::now(),
+            activity,
+        }
+    }
+
     fn describe(&self) -> String {
         let age = |moment: Instant| duration(moment.elapsed().as_nanos() as u64);
         let activity = match self.activity {
@@ -331,9 +359,7 @@ impl LastStack {
             }
             Activity::Waited { until } => format!("last seen waiting {} before the end", age(until)),
         };
-        format!(
-            "{activity}\n{}",
-            guest_stack::describe(Some(&self.backtrace), None)
-        )
+        let stack = guest_stack::describe(Some(&self.backtrace), None, &self.places);
+        stack_text::shorten(&format!("{activity}\n{stack}")).into_owned()
     }
 }

@@ -5,7 +5,6 @@
 //! cannot see it.
 
 use std::borrow::Cow;
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -21,6 +20,7 @@ use cleave_protocol::url::without_tokens;
 use cleave_protocol::{
     CallError, FunctionPath, HandlerName, InterfaceName, SpanStatus, TraceContext, TypeHash,
 };
+use cleave_stacks::ErrorOutput;
 use wasmtime::component::ResourceTable;
 use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
@@ -39,6 +39,7 @@ use super::program::{self, ProgramIo};
 use super::scheduling::CpuPermit;
 use super::settings::Settings;
 use super::shared::active_calls::{self, ActiveCalls};
+use super::source_places::SourcePlaces;
 use super::span_details::SpanDetails;
 
 /// The maximum number of handles to host resources (streams, buckets, pollables) in an instance. Opening more traps.
@@ -49,6 +50,7 @@ pub struct StoreState {
     pub(super) handler: HandlerName,
     pub(super) policy: Arc<HandlerPolicy>,
     pub(super) denials: Arc<Denials>,
+    pub(super) places: Arc<SourcePlaces>,
     pub(super) router: Dispatcher,
     pub(super) tasks: Tasks,
     pub(super) recorder: Arc<Recorder>,
@@ -161,7 +163,7 @@ pub(super) struct CallContext {
     pub(super) logs: SpanLogs,
     /// The last logged error, and the last lines on stderr. They explain a trap.
     pub(super) last_error: Option<String>,
-    pub(super) error_lines: VecDeque<String>,
+    pub(super) error_lines: ErrorOutput,
     /// True if the guest has called a handler, the queue, the state or another server.
     pub(super) has_called: bool,
     /// The handler that the guest has selected for its next call, or the reason why there cannot be one.
@@ -207,7 +209,7 @@ impl CallContext {
             outgoing_time: OutgoingTime::new(&trace),
             logs: SpanLogs::default(),
             last_error: None,
-            error_lines: VecDeque::new(),
+            error_lines: ErrorOutput::default(),
             has_called: false,
             callee: None,
             termination_reason: None,
@@ -282,6 +284,7 @@ impl StoreState {
             ),
             policy: Arc::clone(context.policy),
             denials: Arc::clone(context.denials),
+            places: Arc::clone(context.places),
             router,
             tasks: context.tasks.clone(),
             recorder,

@@ -21,21 +21,9 @@ const WATCH_CPU_TIME: Duration = Duration::from_millis(2);
 /// The number of ticks of all engines.
 static TICKS: AtomicU64 = AtomicU64::new(0);
 
-/// The tick at which a guest last continued after a wait.
-///
-/// A guest notices a tick at its next check. If the tick fell into a wait, that is no place where it has spent time.
-#[derive(Debug, Default)]
-pub(super) struct Resumption(AtomicU64);
-
-impl Resumption {
-    pub(super) fn note(&self) {
-        self.0.store(TICKS.load(Ordering::Relaxed), Ordering::Relaxed);
-    }
-
-    /// Returns true if a tick has come since.
-    pub(super) fn is_before_tick(&self) -> bool {
-        self.0.load(Ordering::Relaxed) < TICKS.load(Ordering::Acquire)
-    }
+/// Returns the number of ticks so far.
+pub(super) fn ticks() -> u64 {
+    TICKS.load(Ordering::Acquire)
 }
 
 /// The ticker of one engine. Its thread ends when it finds that the engine was dropped.

@@ -3,14 +3,18 @@
 //! Spans of this system are always within the limits. Spans from other sources can have any size.
 //! The import of OTLP stays within the same limits, including the attributes that preserve an external span.
 
+use std::borrow::Cow;
+
 use cleave_call::telemetry::fields;
+use cleave_common::important::keep_important;
 use cleave_protocol::span::{Attribute, LOG_BYTES_MAX, LOGS_MAX, Value};
+use cleave_protocol::stack_text::{STACK_BYTES_MAX, is_stack_attribute, shorten};
 use cleave_protocol::{Span, SpanStatus};
 
 /// Maximum length of a name in bytes. Names of requests contain the path.
 pub const NAME_BYTES_MAX: usize = 1_024;
 /// Maximum length of failure messages and text attributes in bytes.
-pub const TEXT_BYTES_MAX: usize = 4_096;
+pub const TEXT_BYTES_MAX: usize = STACK_BYTES_MAX;
 /// Maximum length of an attribute key in bytes.
 pub const KEY_BYTES_MAX: usize = 256;
 /// Maximum number of attributes of a span, equal to OpenTelemetry's default.
@@ -21,8 +25,11 @@ pub fn truncate_span(span: &mut Span) {
     if span.name.len() > NAME_BYTES_MAX {
         span.name = truncate(&span.name, NAME_BYTES_MAX).into();
     }
-    if let SpanStatus::Failed { message, .. } = &mut span.status {
-        truncate_string(message, TEXT_BYTES_MAX);
+    // Some libraries put the traceback into the message.
+    if let SpanStatus::Failed { message, .. } = &mut span.status
+        && message.len() > TEXT_BYTES_MAX
+    {
+        *message = shorten(message).into_owned();
     }
     let lines = span.logs.len().saturating_sub(LOGS_MAX);
     span.logs.truncate(LOGS_MAX);
@@ -33,7 +40,12 @@ pub fn truncate_span(span: &mut Span) {
         }
     }
     let attributes = span.attributes.len().saturating_sub(ATTRIBUTES_MAX);
-    span.attributes.truncate(ATTRIBUTES_MAX);
+    if attributes > 0 {
+        let kept = keep_important(&span.attributes, ATTRIBUTES_MAX, |(key, _)| {
+            is_stack_attribute(key)
+        });
+        span.attributes = kept.into_iter().cloned().collect();
+    }
     for (key, value) in &mut span.attributes {
         if key.len() > KEY_BYTES_MAX {
             *key = truncate(key, KEY_BYTES_MAX).to_owned().into();
@@ -41,7 +53,7 @@ pub fn truncate_span(span: &mut Span) {
         if let Value::Text(text) = value
             && text.len() > TEXT_BYTES_MAX
         {
-            *text = truncate(text, TEXT_BYTES_MAX).into();
+            *text = limit_text(key, text).into();
         }
     }
     add_dropped_count(&mut span.attributes, fields::ATTRIBUTES_DROPPED, attributes);
@@ -61,6 +73,15 @@ fn add_dropped_count(attributes: &mut Vec<Attribute>, key: &'static str, more: u
     }
 }
 
+/// Returns the value of an attribute within its limit. A stack loses its middle, and any other text its end.
+pub fn limit_text<'t>(key: &str, text: &'t str) -> Cow<'t, str> {
+    if is_stack_attribute(key) {
+        shorten(text)
+    } else {
+        truncate(text, TEXT_BYTES_MAX).into()
+    }
+}
+
 pub fn truncate(text: &str, bytes: usize) -> &str {
     &text[..text.floor_char_boundary(bytes)]
 }
@@ -74,7 +95,7 @@ fn truncate_string(text: &mut String, bytes: usize) {
 #[cfg(test)]
 mod tests {
     use cleave_protocol::ErrorCode;
-    use cleave_protocol::span::Log;
+    use cleave_protocol::span::{Log, STACKTRACE};
 
     use super::*;
     use crate::test_spans::span;
@@ -122,6 +143,19 @@ mod tests {
         let SpanStatus::Failed { message, .. } = &span.status else {
             panic!("it failed");
         };
-        assert_eq!(message.len(), TEXT_BYTES_MAX);
+        assert!(message.len() <= TEXT_BYTES_MAX && message.contains("ö … ö"));
+    }
+
+    #[test]
+    fn stack_keeps_its_place_and_its_end() {
+        let mut span = span(1, 1, None);
+        span.attributes = vec![("n".into(), Value::Int(1)); ATTRIBUTES_MAX];
+        let stack = format!("{}KeyError", "  File \"app.py\"\n".repeat(1_000));
+        span.attributes
+            .push((STACKTRACE.into(), Value::Text(stack.into())));
+
+        truncate_span(&mut span);
+        let stack = span.text_attribute(STACKTRACE).unwrap();
+        assert!(stack.len() <= TEXT_BYTES_MAX && stack.contains("left out") && stack.ends_with("KeyError"));
     }
 }

@@ -3,6 +3,11 @@
 //! A guest prints why it gives up and then executes `unreachable` or exits, so the trap itself has no reason. The
 //! runtimes of Python and QuickJS are written in Rust and panic after an exception. Therefore Rust comes after them.
 
+mod javascript;
+mod python;
+
+use crate::ErrorOutput;
+
 /// An exception that ended a guest.
 #[derive(Debug, PartialEq, Eq)]
 pub struct GuestException {
@@ -16,16 +21,16 @@ pub struct GuestException {
 
 impl GuestException {
     /// Finds the exception in the lines that a guest printed on stderr. Without one, the last line is the reason.
-    pub fn find(lines: &[String]) -> Option<Self> {
-        let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
-        python(&lines)
-            .or_else(|| javascript(&lines))
+    pub fn find(output: &ErrorOutput) -> Option<Self> {
+        let lines = output.lines();
+        python::find(&lines)
+            .or_else(|| javascript::find(&lines))
             .map(Self::with_frames)
             .or_else(|| rust(&lines))
             .or_else(|| go(&lines))
             .or_else(|| c(&lines))
             .or_else(|| {
-                let last = lines.iter().rfind(|line| !is_note(line))?;
+                let last = lines.iter().rfind(|line| !line.is_empty() && !is_note(line))?;
                 Some(Self::new(last, &[]))
             })
     }
@@ -33,7 +38,7 @@ impl GuestException {
     fn new(message: &str, stack: &[&str]) -> Self {
         Self {
             message: message.trim().to_owned(),
-            stack: stack.join("\n"),
+            stack: stack.join("\n").trim_end().to_owned(),
             has_frames: false,
         }
     }
@@ -53,47 +58,25 @@ fn is_note(line: &str) -> bool {
         || line.contains("mozalloc_abort")
 }
 
-/// A traceback ends with the exception, which is its first line without indentation.
-fn python(lines: &[&str]) -> Option<GuestException> {
-    let start = lines
-        .iter()
-        .rposition(|line| line.starts_with("Traceback (most recent call last)"))?;
-    let traceback = &lines[start..];
-    let frames = traceback
-        .iter()
-        .skip(1)
-        .take_while(|line| line.starts_with(' '))
-        .count();
-    let exception = traceback.get(frames + 1)?;
-    Some(GuestException::new(exception, &traceback[..frames + 2]))
+/// Returns true for the first line of a traceback or a panic.
+pub(crate) fn begins_exception(line: &str) -> bool {
+    python::is_heading(line) || is_rust_panic(line) || line.starts_with("panic: ")
 }
 
-/// SpiderMonkey prints the error, `Stack:` and the stack. Other engines print the stack with `at` below the error.
-fn javascript(lines: &[&str]) -> Option<GuestException> {
-    const UNHANDLED: &str = "Promise rejected but never handled: ";
-    let is_error = |at: usize, line: &str| {
-        let is_cause = line.starts_with("Caused by: ");
-        let next = lines.get(at + 1).copied().unwrap_or_default();
-        let has_stack = next == "Stack:" || next.starts_with("    at ") && !line.starts_with(' ');
-        has_stack && !is_cause
-    };
-    let start = (0..lines.len()).rfind(|at| is_error(*at, lines[*at]))?;
-    let error = lines[start];
-    let message = error.strip_prefix(UNHANDLED).unwrap_or(error);
-    let length = lines[start..].iter().take_while(|line| !is_note(line)).count();
-    Some(GuestException::new(message, &lines[start..start + length]))
+fn is_rust_panic(line: &str) -> bool {
+    line.starts_with("thread ") && line.contains(" panicked at ")
 }
 
 /// The first panic is the reason. Its message follows the line with its location.
 fn rust(lines: &[&str]) -> Option<GuestException> {
-    let is_panic = |line: &str| line.starts_with("thread ") && line.contains(" panicked at ");
-    let start = lines.iter().position(|line| is_panic(line))?;
+    let start = lines.iter().position(|line| is_rust_panic(line))?;
     let length = 1 + lines[start + 1..]
         .iter()
-        .take_while(|line| !is_note(line) && !is_panic(line))
+        .take_while(|line| !is_note(line) && !is_rust_panic(line))
         .count();
     let panic = &lines[start..start + length];
-    let message: Vec<&str> = panic[1..].iter().map(|line| line.trim()).collect();
+    let message = panic[1..].iter().map(|line| line.trim());
+    let message = Vec::from_iter(message.filter(|line| !line.is_empty()));
     let message = if message.is_empty() { panic[0].to_owned() } else { message.join("; ") };
     Some(quickjs(&message).unwrap_or_else(|| GuestException::new(&message, panic)))
 }
@@ -160,8 +143,7 @@ mod tests {
     /// Returns message and stack of the exception in some output.
     #[track_caller]
     fn find(output: &str) -> (String, String) {
-        let lines: Vec<String> = output.lines().map(str::to_owned).collect();
-        let found = GuestException::find(&lines).unwrap();
+        let found = GuestException::find(&output.into()).unwrap();
         (found.message, found.stack)
     }
 
@@ -226,8 +208,8 @@ mod tests {
             assert_eq!(found, message, "{output}");
             assert!(stack.contains(in_stack), "{stack}");
         }
-        assert_eq!(GuestException::find(&[]), None);
-        assert_eq!(GuestException::find(&["note: run with".to_owned()]), None);
+        assert_eq!(GuestException::find(&"".into()), None);
+        assert_eq!(GuestException::find(&"note: run with".into()), None);
     }
 
     #[test]

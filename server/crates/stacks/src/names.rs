@@ -32,6 +32,13 @@ pub(crate) fn demangle(symbol: &str) -> String {
     name.0
 }
 
+/// Returns as much of the end of a path as a name may have.
+pub(crate) fn path_end(path: &str) -> String {
+    let start = path.ceil_char_boundary(path.len().saturating_sub(NAME_BYTES_MAX));
+    let end = path[start..].replace(char::is_control, "\u{fffd}");
+    if start > 0 { format!("…{end}") } else { end }
+}
+
 /// Some linkers demangle the symbols of Rust, but keep their hash.
 fn without_hash(name: &str) -> &str {
     let is_hash = |hash: &str| hash.len() == 16 && hash.bytes().all(|digit| digit.is_ascii_hexdigit());

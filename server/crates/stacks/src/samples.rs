@@ -1,6 +1,7 @@
-//! `Samples`: counts the functions in the sampled stacks of one call, and selects the costliest.
+//! `Samples`: sums up the time of the functions in the sampled stacks of one call, and selects the costliest.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
 use cleave_protocol::profile::{Profile, SampledFunction};
 use rustc_hash::FxHashMap;
@@ -8,8 +9,9 @@ use rustc_hash::FxHashMap;
 use crate::names::{NO_NAMES, SYMBOL_BYTES_MAX};
 use crate::{Frame, Interpreter};
 
-/// Fewer samples say nothing about shares.
+/// Fewer samples say nothing about shares, unless they stand for a long time, as those of slow host calls do.
 const SAMPLES_MIN: u32 = 5;
+const LONG_TIME_US: u64 = 100_000;
 /// Most functions that are counted. Those that take much time are among the first.
 const COUNTED_MAX: usize = 2_000;
 /// Most functions that are listed for their own time, and most for that of their callees.
@@ -21,6 +23,7 @@ const JSON_BYTES_MAX: usize = 4_096;
 #[derive(Debug, Default)]
 pub struct Samples {
     count: u32,
+    time_us: u64,
     /// By the index of a function. Several modules of a component can have the same one.
     functions: FxHashMap<u32, Vec<Counts>>,
     pub interpreter: Option<Interpreter>,
@@ -31,6 +34,8 @@ struct Counts {
     symbol: Option<Box<str>>,
     own: u32,
     total: u32,
+    own_us: u64,
+    total_us: u64,
     /// The last sample that had the function, so that recursion counts once.
     last_sample: u32,
 }
@@ -40,16 +45,24 @@ impl Samples {
         self.count
     }
 
-    /// Adds a stack, whose innermost frame comes first.
-    pub fn add<'n>(&mut self, frames: impl IntoIterator<Item = Frame<'n>>) {
+    /// Adds a stack, whose innermost frame comes first, with the time that it stands for.
+    pub fn add<'n>(&mut self, frames: impl IntoIterator<Item = Frame<'n>>, time: Duration) {
+        let time_us = (time.as_micros() as u64).max(1);
+        self.time_us += time_us;
         self.count += 1;
         let sample = self.count;
         for (depth, frame) in frames.into_iter().enumerate() {
             let Some(counts) = self.counts_of(frame) else {
                 continue;
             };
-            counts.own += u32::from(depth == 0);
-            counts.total += u32::from(counts.last_sample != sample);
+            if depth == 0 {
+                counts.own += 1;
+                counts.own_us += time_us;
+            }
+            if counts.last_sample != sample {
+                counts.total += 1;
+                counts.total_us += time_us;
+            }
             counts.last_sample = sample;
         }
     }
@@ -79,38 +92,45 @@ impl Samples {
     /// Returns the functions with the most time of their own, and the callers that divide the time. `None` if there are
     /// too few samples.
     pub fn profile(&self) -> Option<Profile> {
-        if self.count < SAMPLES_MIN {
+        if self.count < SAMPLES_MIN && self.time_us < LONG_TIME_US {
             return None;
         }
 
         let by_index = self.functions.iter();
         let mut all =
             Vec::from_iter(by_index.flat_map(|(index, all)| all.iter().map(move |counts| (*index, counts))));
-        all.sort_by_key(|(index, counts)| (Reverse(counts.own), *index));
-        let is_costly =
-            |samples: u32, percent: u64| 100 * u64::from(samples) >= percent * u64::from(self.count);
+        all.sort_by_key(|(index, counts)| (Reverse(counts.own_us), *index));
+        let is_costly = |time_us: u64, percent: u64| 100 * time_us >= percent * self.time_us;
         let running = all
             .iter()
             .take(LISTED_MAX)
-            .filter(|(_, counts)| is_costly(counts.own, 1));
+            .filter(|(_, counts)| is_costly(counts.own_us, 1));
         let mut callers = all.split_off(running.count());
-        // A caller that is in nearly all samples says nothing.
-        callers.retain(|(_, counts)| is_costly(counts.total, 5) && !is_costly(counts.total, 95));
-        callers.sort_by_key(|(index, counts)| (Reverse(counts.total), *index));
+        // A caller that has nearly all the time says nothing.
+        callers.retain(|(_, counts)| is_costly(counts.total_us, 5) && !is_costly(counts.total_us, 95));
+        callers.sort_by_key(|(index, counts)| (Reverse(counts.total_us), *index));
         all.extend(callers.into_iter().take(LISTED_MAX));
 
         let unnamed = all.iter().filter(|(_, counts)| counts.symbol.is_none());
-        let lacks_names = is_costly(unnamed.map(|(_, counts)| counts.own).sum(), 50);
+        let lacks_names = is_costly(unnamed.map(|(_, counts)| counts.own_us).sum(), 50);
         let function = |(index, counts): &(u32, &Counts)| {
             let (index, symbol) = (*index, counts.symbol.as_deref());
             SampledFunction {
-                name: Frame { index, symbol }.name(),
+                name: Frame {
+                    index,
+                    symbol,
+                    offset: None,
+                }
+                .name(),
                 own: counts.own,
                 total: counts.total,
+                own_us: counts.own_us,
+                total_us: counts.total_us,
             }
         };
         let mut profile = Profile {
             samples: self.count,
+            time_us: self.time_us,
             functions: all.iter().map(function).collect(),
             note: (self.interpreter.map(Interpreter::note))
                 .or_else(|| lacks_names.then(|| NO_NAMES.to_owned())),
@@ -128,14 +148,39 @@ impl Samples {
 mod tests {
     use super::*;
 
+    const TICK: Duration = Duration::from_millis(1);
+
     /// Adds a stack so many times. All its functions have the same index, as if each had a module of its own.
     fn add(samples: &mut Samples, times: u32, symbols: &[&str]) {
         for _ in 0..times {
-            samples.add(symbols.iter().map(|symbol| Frame {
-                index: 1,
-                symbol: Some(symbol),
-            }));
+            samples.add(symbols.iter().map(|symbol| frame(symbol)), TICK);
         }
+    }
+
+    fn frame(symbol: &str) -> Frame<'_> {
+        Frame {
+            index: 1,
+            symbol: Some(symbol),
+            offset: None,
+        }
+    }
+
+    #[test]
+    fn one_long_sample_outweighs_many_short_ones() {
+        let mut samples = Samples::default();
+        samples.add([frame("make_keys")], 900 * TICK);
+        assert!(samples.profile().is_some());
+        add(&mut samples, 100, &["add_totals"]);
+
+        let profile = samples.profile().unwrap();
+        let rows = Vec::from_iter(
+            profile
+                .functions
+                .iter()
+                .map(|one| (one.name.as_str(), one.own_us)),
+        );
+        assert_eq!(rows, [("make_keys", 900_000), ("add_totals", 100_000)]);
+        assert_eq!((profile.samples, profile.time_us), (101, 1_000_000));
     }
 
     #[test]
@@ -161,10 +206,14 @@ mod tests {
         let mut samples = Samples::default();
         for _ in 0..SAMPLES_MIN {
             assert_eq!(samples.profile(), None);
-            samples.add([Frame {
-                index: 3,
-                symbol: None,
-            }]);
+            samples.add(
+                [Frame {
+                    index: 3,
+                    symbol: None,
+                    offset: None,
+                }],
+                TICK,
+            );
         }
 
         let profile = samples.profile().unwrap();

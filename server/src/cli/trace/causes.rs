@@ -8,6 +8,7 @@ use cleave_protocol::api::traces::SpanRow;
 use cleave_protocol::format::plural;
 use cleave_protocol::profile::Profile;
 use cleave_protocol::span::{Span, Value};
+use cleave_protocol::stack_text::is_stack_attribute;
 
 use crate::cli::output::{Table, log_text};
 
@@ -23,9 +24,9 @@ pub(in crate::cli) fn stack_traces(rows: &[SpanRow]) -> String {
     for span in rows.iter().rev().map(|row| &row.span) {
         for (name, value) in &span.attributes {
             if let Value::Text(stack) = value
-                && name.ends_with(".stacktrace")
-                && known.len() < STACK_TRACES_MAX
+                && is_stack_attribute(name)
                 && known.insert(stack)
+                && known.len() <= STACK_TRACES_MAX
             {
                 text += &format!("\nStack trace of {}\n", subject(span));
                 text.extend(
@@ -36,27 +37,35 @@ pub(in crate::cli) fn stack_traces(rows: &[SpanRow]) -> String {
             }
         }
     }
+    if known.len() > STACK_TRACES_MAX {
+        let more = plural(
+            (known.len() - STACK_TRACES_MAX) as u64,
+            "more stack trace is",
+            "more stack traces are",
+        );
+        text += &format!("{more} in the web UI, and shown with --json.\n");
+    }
     text
 }
 
-/// Renders the profiles with the most samples.
+/// Renders the profiles with the most time.
 pub(super) fn profiles(rows: &[SpanRow]) -> String {
     let mut all = Vec::from_iter(
         rows.iter()
             .filter_map(|row| Some((&row.span, Profile::of(&row.span)?))),
     );
-    all.sort_by_key(|(_, profile)| Reverse(profile.samples));
+    all.sort_by_key(|(_, profile)| Reverse((profile.time_us, profile.samples)));
 
     let mut text = String::new();
     for (span, profile) in all.iter().take(PROFILES_MAX) {
         let table = Table::new(&profile.functions)
-            .right("SAMPLES", |function| function.own)
-            .right("OWN", |function| profile.share(function.own))
-            .right("WITH CALLEES", |function| profile.share(function.total))
+            .right("TIME", |function| profile.own_time(function))
+            .right("OWN", |function| profile.own_share(function))
+            .right("WITH CALLEES", |function| profile.total_share(function))
             .left("FUNCTION", |function| &function.name);
-        let samples = plural(profile.samples.into(), "sample", "samples");
+        let basis = profile.basis();
         text += &format!(
-            "\nCostliest functions of {}, from {samples}\n{}",
+            "\nCostliest functions of {}, from {basis}\n{}",
             subject(span),
             table.render()
         );

@@ -1,36 +1,53 @@
 //! The log lines of a trace as text, with their time since its start. Pure.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cleave_call::telemetry::fields::GUEST_KIND;
-use cleave_protocol::api::logs::LogPage;
+use cleave_call::telemetry::fields::{GUEST_KIND, SCOPE_NAME};
+use cleave_common::important::keep_important;
+use cleave_protocol::Span;
+use cleave_protocol::api::logs::{LINES_MAX, LogPage};
 use cleave_protocol::api::traces::{SpanRow, TraceSummary};
+use cleave_protocol::format::plural;
 use cleave_protocol::log_record::LogRecord;
 
 use crate::cli::output::{Table, duration, log_text};
 
-/// Returns the events of the spans that guests have made, which are not in the log store.
-pub(super) fn guest_events(rows: &[SpanRow]) -> Vec<LogRecord> {
-    let spans = rows.iter().map(|row| &row.span);
-    let of_guests = spans.filter(|span| span.text_attribute(GUEST_KIND).is_some());
-    let events = of_guests.flat_map(|span| {
-        span.logs.iter().map(|event| LogRecord {
-            unix_ns: event.unix_ns,
-            level: Arc::clone(&event.level),
-            message: event.message.clone(),
-            handler: span.handler.clone(),
-            node: span.node.clone(),
-            function: Arc::clone(&span.name),
-            trace_id: span.trace_id,
-            span_id: span.span_id,
-            sampled: true,
-        })
-    });
+/// Returns the lines of the spans that the log store lacks: the events of guests, and all lines of imported spans.
+fn span_lines(rows: &[SpanRow], page: &LogPage) -> Vec<LogRecord> {
+    // A handler that has stored one line has stored all. They may be on a later page.
+    let stored = BTreeSet::from_iter(page.items.iter().map(|line| &line.record.handler));
+    let is_missing = |span: &&Span| {
+        let has_events = [GUEST_KIND, SCOPE_NAME]
+            .into_iter()
+            .any(|key| span.text_attribute(key).is_some());
+        has_events || page.next.is_none() && !stored.contains(&span.handler)
+    };
+    let events = rows
+        .iter()
+        .map(|row| &row.span)
+        .filter(is_missing)
+        .flat_map(|span| {
+            span.logs.iter().map(|event| LogRecord {
+                unix_ns: event.unix_ns,
+                level: Arc::clone(&event.level),
+                message: event.message.clone(),
+                handler: span.handler.clone(),
+                node: span.node.clone(),
+                function: Arc::clone(&span.name),
+                trace_id: span.trace_id,
+                span_id: span.span_id,
+                sampled: true,
+            })
+        });
     events.collect()
 }
 
-/// Renders a page of lines below the trace, together with events. Returns nothing if there are none.
-pub(super) fn render(trace: &TraceSummary, page: LogPage, events: &[LogRecord]) -> String {
+/// Renders a page of lines below the trace, together with the events of its spans. Returns nothing if there are none.
+pub(super) fn render(trace: &TraceSummary, page: LogPage, rows: &[SpanRow]) -> String {
+    let all_events = span_lines(rows, &page);
+    let events = keep_important(&all_events, LINES_MAX as usize, |event| &*event.level == "error");
+    let left_out = (all_events.len() - events.len()) as u64;
     let mut records: Vec<_> = page.items.iter().map(|line| &line.record).chain(events).collect();
     if records.is_empty() {
         return String::new();
@@ -53,6 +70,12 @@ pub(super) fn render(trace: &TraceSummary, page: LogPage, events: &[LogRecord]) 
     if page.next.is_some() {
         let id = trace.trace_id;
         text.push_str(&format!("more lines: cleave logs --trace {id} --limit 10000\n"));
+    }
+    if left_out > 0 {
+        text += &format!(
+            "{} in the web UI, and shown with --json\n",
+            plural(left_out, "more event is", "more events are")
+        );
     }
     text
 }

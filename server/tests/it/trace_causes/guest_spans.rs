@@ -13,8 +13,10 @@ const OTEL: &str = "package wasi:otel@0.2.0-rc.2;
         record key-value { key: string, value: string }
         record event { name: string, attributes: list<key-value> }
         record link { span-context: span-context }
+        record scope { name: string }
         record span-data {
             span-context: span-context, name: string, attributes: list<key-value>, events: list<event>, links: list<link>,
+            instrumentation-scope: scope,
         }
         on-start: func(context: span-context);
         on-end: func(span: span-data);
@@ -22,11 +24,11 @@ const OTEL: &str = "package wasi:otel@0.2.0-rc.2;
     }
     interface metrics { %export: func(name: string) -> result<_, string>; }";
 
-/// Calls `prices` within a span `quote` with an event `miss` and three links, of which the last is malformed. Exports a
-/// metric, and returns the first digit of its trace id.
+/// Calls `prices` within a span `quote` of the library `item`, with an event `miss` and three links, of which the last is
+/// malformed. Exports a metric, and returns the first digit of its trace id.
 const MODULE: &str = r#"(module
     (import "wasi:otel/tracing@0.2.0-rc.2" "on-start" (func $start (param i32 i32 i32 i32)))
-    (import "wasi:otel/tracing@0.2.0-rc.2" "on-end" (func $end (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32)))
+    (import "wasi:otel/tracing@0.2.0-rc.2" "on-end" (func $end (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32)))
     (import "wasi:otel/tracing@0.2.0-rc.2" "outer-span-context" (func $outer (param i32)))
     (import "wasi:otel/metrics@0.2.0-rc.2" "export" (func $metric (param i32 i32 i32)))
     (import "test:numbers/prices" "f" (func $prices (param i32) (result i32)))
@@ -44,7 +46,8 @@ const MODULE: &str = r#"(module
         (call $start (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 2))
         (drop (call $prices (local.get 0)))
         (call $end (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 2) (i32.const 2) (i32.const 5)
-            (i32.const 16) (i32.const 1) (i32.const 32) (i32.const 1) (i32.const 288) (i32.const 3))
+            (i32.const 16) (i32.const 1) (i32.const 32) (i32.const 1) (i32.const 288) (i32.const 3)
+            (i32.const 7) (i32.const 4))
         (drop (call $prices (local.get 0)))
         (call $metric (i32.const 2) (i32.const 5) (i32.const 64))
         (call $outer (i32.const 128))
@@ -112,12 +115,14 @@ fn own_span_lies_between_its_call_and_the_calls_within_it() {
             exported.contains(r#""name":"miss","attributes":[{"key":"items""#),
             "{exported}"
         );
-        for link in [
+        for text in [
             r#""spanId":"0123456789abcdef""#,
             r#""spanId":"89abcdef01234567""#,
             r#""droppedLinksCount":1"#,
+            r#""scope":{"name":"item""#,
+            r#""cleave.guest.span_id","value":{"stringValue":"a1"}"#,
         ] {
-            assert!(exported.contains(link), "{link} in {exported}");
+            assert!(exported.contains(text), "{text} in {exported}");
         }
         assert!(
             !exported.contains("cleave.event") && !exported.contains("cleave.link"),

@@ -74,6 +74,12 @@ pub const LOGS_DROPPED: &str = "cleave.logs.dropped";
 pub const SPANS_DROPPED: &str = "cleave.spans.dropped";
 /// The kind that a guest has given to a span of its own.
 pub const GUEST_KIND: &str = "cleave.guest.kind";
+/// The id that the guest has given to that span.
+pub const GUEST_SPAN_ID: &str = "cleave.guest.span_id";
+/// The library that has made that span.
+pub const GUEST_SCOPE_NAME: &str = "cleave.guest.scope.name";
+/// The version of that library.
+pub const GUEST_SCOPE_VERSION: &str = "cleave.guest.scope.version";
 /// The node that recorded the span, which is OpenTelemetry's service instance.
 pub const SERVICE_INSTANCE_ID: &str = "service.instance.id";
 /// The node, in exported spans that are imported again.

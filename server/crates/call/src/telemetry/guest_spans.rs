@@ -1,7 +1,10 @@
 //! `GuestSpans`: the spans that a guest makes itself during one call.
 //!
 //! They are recorded when the call ends. Whatever the guest reports, they lie below its call and within its time, have
-//! ids of their own, and cannot pass for calls between handlers.
+//! ids of their own, and cannot pass for calls between handlers. The guest's id is kept as an attribute: instances that
+//! start from one snapshot repeat their random ids, and a trace stores only one span for an id.
+//!
+//! Failed spans have limits of their own, so that no number of other spans displaces them.
 
 use std::iter;
 
@@ -10,14 +13,14 @@ use cleave_protocol::{ErrorCode, Span, SpanId, SpanKind, SpanStatus};
 
 use super::{Recorder, fields, new_span_id};
 
-/// Further spans of a call are counted.
+/// Further spans of a call are counted, unless fewer than so many have failed and they fail too.
 const SPANS_MAX: usize = 256;
 /// Further attributes, events and links of a span are counted.
 pub const ITEMS_MAX: usize = 32;
 /// Longest name, key or value.
 pub const TEXT_BYTES_MAX: usize = 1_024;
 
-/// The attributes and events of all spans of a call. Further spans lose theirs.
+/// The attributes and events of all failed spans of a call, and of all others. Further spans lose theirs.
 const DETAIL_BYTES_MAX: usize = 256 << 10;
 
 /// Attributes with these beginnings tell Cleave what a span is.
@@ -31,6 +34,9 @@ pub struct ReportedSpan {
     /// `client`, `internal` and so on.
     pub kind: String,
     pub name: String,
+    /// The library that has made it.
+    pub scope_name: String,
+    pub scope_version: String,
     pub start_unix_ns: u64,
     pub end_unix_ns: u64,
     pub attributes: Vec<Attribute>,
@@ -63,7 +69,11 @@ struct Entry {
 pub struct GuestSpans {
     entries: Vec<Entry>,
     dropped: i64,
+    /// The spans that have started beyond the limit, and have not ended.
+    dropped_open: i64,
+    failed: usize,
     detail_bytes: usize,
+    failed_detail_bytes: usize,
 }
 
 impl ReportedSpan {
@@ -140,6 +150,11 @@ fn add_event_details(attributes: &mut Vec<Attribute>, events: Vec<ReportedEvent>
 impl GuestSpans {
     /// Notes that a span has started. Until it ends, it is the parent of the guest's calls.
     pub fn start(&mut self, id: String, unix_ns: u64) {
+        if self.entries.len() >= SPANS_MAX {
+            self.dropped_open += 1;
+            return;
+        }
+
         let parent_id = self.innermost().map(|(id, _)| id.to_owned());
         self.add(
             ReportedSpan {
@@ -157,30 +172,35 @@ impl GuestSpans {
 
     /// Completes a span. Some libraries never report its start.
     pub fn end(&mut self, mut reported: ReportedSpan) {
-        self.detail_bytes = self.detail_bytes.saturating_add(reported.detail_bytes());
-        if self.detail_bytes > DETAIL_BYTES_MAX {
+        let is_failed = reported.error.is_some();
+        let bytes = if is_failed { &mut self.failed_detail_bytes } else { &mut self.detail_bytes };
+        *bytes = bytes.saturating_add(reported.detail_bytes());
+        if *bytes > DETAIL_BYTES_MAX {
             reported.dropped_attributes += std::mem::take(&mut reported.attributes).len();
             reported.dropped_events += std::mem::take(&mut reported.events).len();
         }
 
+        self.failed += usize::from(is_failed);
         let mut entries = self.entries.iter_mut().rev();
-        match entries.find(|entry| entry.is_open && entry.reported.id == reported.id) {
-            Some(entry) => (entry.reported, entry.is_open) = (reported, false),
-            None => self.dropped += i64::from(!self.add(reported, false)),
+        if let Some(entry) = entries.find(|entry| entry.is_open && entry.reported.id == reported.id) {
+            (entry.reported, entry.is_open) = (reported, false);
+            return;
+        }
+
+        self.dropped_open -= i64::from(self.dropped_open > 0);
+        if self.entries.len() < SPANS_MAX || is_failed && self.failed <= SPANS_MAX {
+            self.add(reported, false);
+        } else {
+            self.dropped += 1;
         }
     }
 
-    fn add(&mut self, reported: ReportedSpan, is_open: bool) -> bool {
-        let has_room = self.entries.len() < SPANS_MAX;
-        if has_room {
-            let id = new_span_id();
-            self.entries.push(Entry {
-                id,
-                reported,
-                is_open,
-            });
-        }
-        has_room
+    fn add(&mut self, reported: ReportedSpan, is_open: bool) {
+        self.entries.push(Entry {
+            id: new_span_id(),
+            reported,
+            is_open,
+        });
     }
 
     /// Returns the latest span that has not ended: its id in the guest, and its id in the trace.
@@ -196,13 +216,28 @@ impl GuestSpans {
             let parent = others.find(|other| other.reported.id == child.reported.parent_id);
             parent.map_or(call.span_id, |parent| parent.id)
         }));
-        for (entry, parent) in self.entries.into_iter().zip(parents) {
+        let ids = Vec::from_iter(
+            self.entries
+                .iter()
+                .map(|entry| (entry.reported.id.parse().ok(), entry.id)),
+        );
+        for (mut entry, parent) in self.entries.into_iter().zip(parents) {
+            for link in entry
+                .reported
+                .links
+                .iter_mut()
+                .filter(|link| link.trace_id == call.trace_id)
+            {
+                let linked = ids.iter().find(|(of_guest, _)| *of_guest == Some(link.span_id));
+                link.span_id = linked.map_or(link.span_id, |(_, id)| *id);
+            }
             recorder.record(entry.into_span(parent, call));
         }
 
-        if self.dropped > 0 {
+        let dropped = self.dropped + self.dropped_open;
+        if dropped > 0 {
             call.attributes
-                .push((fields::SPANS_DROPPED.into(), Value::Int(self.dropped)));
+                .push((fields::SPANS_DROPPED.into(), Value::Int(dropped)));
         }
     }
 }
@@ -228,6 +263,14 @@ impl Entry {
             attributes.push((key.into(), Value::Int(count as i64)));
         }
         attributes.push((fields::GUEST_KIND.into(), Value::Text(reported.kind.into())));
+        let origin = [
+            (fields::GUEST_SPAN_ID, reported.id),
+            (fields::GUEST_SCOPE_NAME, reported.scope_name),
+            (fields::GUEST_SCOPE_VERSION, reported.scope_version),
+        ];
+        for (key, text) in origin.into_iter().filter(|(_, text)| !text.is_empty()) {
+            attributes.push((key.into(), Value::Text(text.into())));
+        }
 
         let logs = Vec::from_iter(reported.events.iter().map(|event| event.to_log(start, end)));
         add_further_links(&mut attributes, &reported.links, reported.dropped_links);
@@ -341,6 +384,32 @@ mod tests {
                 .map(|span| span.int_attribute(fields::ATTRIBUTES_DROPPED)),
         );
         assert_eq!(dropped, [None, None, Some(1)]);
+    }
+
+    #[test]
+    fn failed_spans_are_kept_whole_beyond_the_limits_of_the_others() {
+        let mut spans = GuestSpans::default();
+        let with_text = |bytes: usize| ReportedSpan {
+            attributes: vec![("k".into(), Value::Text("x".repeat(bytes).into()))],
+            ..reported("a", "")
+        };
+        (0..SPANS_MAX + 2).for_each(|_| spans.end(with_text(4_000)));
+        for _ in 0..SPANS_MAX + 3 {
+            spans.start("a".to_owned(), 110);
+            spans.end(ReportedSpan {
+                error: Some("no rate".to_owned()),
+                ..with_text(1)
+            });
+        }
+        spans.start("never ends".to_owned(), 110);
+
+        let (call, spans) = record(spans);
+        let failed = spans.iter().filter(|span| span.status != SpanStatus::Ok);
+        assert_eq!(
+            failed.filter(|span| span.text_attribute("k").is_some()).count(),
+            SPANS_MAX
+        );
+        assert_eq!(call.int_attribute(fields::SPANS_DROPPED), Some(2 + 3 + 1));
     }
 
     #[test]

@@ -22,7 +22,7 @@ const FLAG_BODY: u8 = 4;
 const FLAG_ENDS_FILE_INSTANCE: u8 = 8;
 
 // `CallError` truncates details to this length.
-const DETAIL_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
+const DETAIL_BYTES_MAX: usize = crate::stack_text::STACK_BYTES_MAX;
 
 /// Outcome of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

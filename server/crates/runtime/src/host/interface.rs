@@ -10,6 +10,7 @@ use wasmtime::component::{
 use wasmtime::{AsContextMut as _, StoreContextMut};
 
 use super::HostCallHook;
+use crate::span_details;
 use crate::store_state::StoreState;
 
 /// An interface that is being defined.
@@ -66,7 +67,9 @@ impl<'l> Interface<'l> {
             move |mut store: StoreContextMut<'_, StoreState>, args: P| {
                 Box::new(async move {
                     enter(&mut store)?;
-                    Ok((function(store.data_mut(), args).await?,))
+                    let result = function(store.data_mut(), args).await?;
+                    span_details::sample_host_call(&mut store);
+                    Ok((result,))
                 })
             },
         )

@@ -6,6 +6,7 @@ use wasmtime::component::{ComponentType, Lift, Linker};
 
 use super::{Capability, host_call_hook};
 use crate::engine::EngineKind;
+use crate::span_details;
 use crate::store_state::StoreState;
 
 #[derive(ComponentType, Lift, Clone, Copy)]
@@ -58,6 +59,7 @@ impl Capability for Logging {
                     let line = if context.is_empty() { message } else { format!("{context}: {message}") };
                     enter(&mut store)?;
                     store.data_mut().log(Severity::from(level).as_str(), &line);
+                    span_details::sample_host_call(&mut store);
                     Ok(())
                 },
             )?;

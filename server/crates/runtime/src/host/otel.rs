@@ -5,8 +5,10 @@
 
 use cleave_call::telemetry::Secrets;
 use cleave_call::telemetry::guest_spans::{ITEMS_MAX, ReportedEvent, ReportedSpan, TEXT_BYTES_MAX};
+use cleave_common::important::keep_important;
 use cleave_protocol::api::handlers::ImportKind;
 use cleave_protocol::span::{Attribute, Link, STACKTRACE, Value};
+use cleave_protocol::stack_text::{is_stack_attribute, shorten};
 use cleave_protocol::{Grants, HandlerName};
 use wasmtime::component::{Linker, Type, Val};
 
@@ -141,8 +143,13 @@ fn text(value: Option<&Val>, secrets: &Secrets) -> String {
         Some(Val::String(text) | Val::Enum(text)) => {
             secrets.redact_and_cut(text, TEXT_BYTES_MAX).into_owned()
         }
+        Some(Val::Option(Some(inner))) => text(Some(inner), secrets),
         _ => String::new(),
     }
+}
+
+fn is_text(value: Option<&Val>, test: impl FnOnce(&str) -> bool) -> bool {
+    matches!(value, Some(Val::String(text)) if test(text))
 }
 
 /// Returns the id in a span context, or in the context of a span.
@@ -163,7 +170,11 @@ fn read_span(span: Option<&Val>, secrets: &Secrets) -> ReportedSpan {
     let mut attributes = read_attributes(span, secrets);
     let events = items(field(span, "events"));
     let mut kept = Vec::new();
-    for event in events.iter().take(ITEMS_MAX).map(Some) {
+    let is_exception = |event: &Val| is_text(field(Some(event), "name"), |name| name == "exception");
+    for event in keep_important(events, ITEMS_MAX, is_exception)
+        .into_iter()
+        .map(Some)
+    {
         let mut of_event = read_attributes(event, secrets);
         // It has many lines, and a place of its own in the trace.
         for stack in of_event.extract_if(.., |(key, _)| key == STACKTRACE) {
@@ -179,11 +190,14 @@ fn read_span(span: Option<&Val>, secrets: &Secrets) -> ReportedSpan {
 
     let all_links = items(field(span, "links"));
     let links: Vec<Link> = all_links.iter().filter_map(read_link).take(ITEMS_MAX).collect();
+    let scope = field(span, "instrumentation-scope");
     ReportedSpan {
         id: span_id(span, secrets),
         parent_id: text(field(span, "parent-span-id"), secrets),
         kind: text(field(span, "span-kind"), secrets),
         name: text(field(span, "name"), secrets),
+        scope_name: text(field(scope, "name"), secrets),
+        scope_version: text(field(scope, "version"), secrets),
         start_unix_ns: unix_ns(field(span, "start-time")),
         end_unix_ns: unix_ns(field(span, "end-time")),
         attributes,
@@ -212,24 +226,31 @@ fn read_link(link: &Val) -> Option<Link> {
 }
 
 fn read_attributes(owner: Option<&Val>, secrets: &Secrets) -> Vec<Attribute> {
-    let pairs = items(field(owner, "attributes")).iter().take(ITEMS_MAX).map(Some);
-    let attribute = |pair| {
-        (
-            text(field(pair, "key"), secrets).into(),
-            read_value(field(pair, "value"), secrets),
-        )
+    let is_stack = |pair: &Val| is_text(field(Some(pair), "key"), is_stack_attribute);
+    let attribute = |pair: &Val| {
+        let limit = |text: &str| {
+            Value::Text(if is_stack(pair) {
+                shorten(&secrets.redact(text)).into()
+            } else {
+                secrets.redact_and_cut(text, TEXT_BYTES_MAX).into()
+            })
+        };
+        let key = text(field(Some(pair), "key"), secrets);
+        (key.into(), read_value(field(Some(pair), "value"), limit))
     };
-    pairs.map(attribute).collect()
+    let pairs = keep_important(items(field(owner, "attributes")), ITEMS_MAX, is_stack);
+    pairs.into_iter().map(attribute).collect()
 }
 
 /// A value is JSON, or a variant in the first drafts.
-fn read_value(value: Option<&Val>, secrets: &Secrets) -> Value {
+fn read_value(value: Option<&Val>, limit: impl Fn(&str) -> Value) -> Value {
     match value {
         Some(Val::Variant(_, payload)) => match payload.as_deref() {
             Some(Val::Bool(flag)) => Value::Bool(*flag),
             Some(Val::S64(number)) => Value::Int(*number),
             Some(Val::Float64(number)) if number.is_finite() => Value::Float(*number),
-            other => Value::Text(text(other, secrets).into()),
+            Some(Val::String(text) | Val::Enum(text)) => limit(text),
+            _ => limit(""),
         },
         Some(Val::String(json)) => {
             let parsed = serde_json::from_str(json).map(Value::Bool);
@@ -238,11 +259,7 @@ fn read_value(value: Option<&Val>, secrets: &Secrets) -> Value {
                 .or_else(|_| serde_json::from_str(json).map(Value::Float))
                 .unwrap_or_else(|_| {
                     let text = serde_json::from_str::<String>(json);
-                    Value::Text(
-                        secrets
-                            .redact_and_cut(text.as_deref().unwrap_or(json), TEXT_BYTES_MAX)
-                            .into(),
-                    )
+                    limit(text.as_deref().unwrap_or(json))
                 })
         }
         _ => Value::Text("".into()),

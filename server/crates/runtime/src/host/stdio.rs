@@ -5,7 +5,6 @@
 //!
 //! The output of a program also goes to its [`OutputPipe`], unchanged.
 
-use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,6 +14,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use cleave_protocol::TraceContext;
 use cleave_protocol::span::LOG_BYTES_MAX;
+use cleave_stacks::ErrorOutput;
 use parking_lot::Mutex;
 use tokio::io::AsyncWrite;
 use wasmtime_wasi::async_trait;
@@ -27,8 +27,6 @@ use crate::store_state::CallName;
 
 /// The number of bytes that are split into lines at once.
 const WRITE_BYTES_MAX: usize = 64 << 10;
-/// The number of lines on stderr that are kept to explain a trap.
-const ERROR_LINES_MAX: usize = 64;
 
 /// The output streams of one instance.
 pub(crate) struct Stdio(Arc<Output>);
@@ -58,7 +56,7 @@ pub(crate) struct PrintedLines {
     /// The lines for its span.
     pub(crate) logs: SpanLogs,
     /// The last lines on stderr.
-    pub(crate) errors: VecDeque<String>,
+    pub(crate) errors: ErrorOutput,
 }
 
 impl Stdio {
@@ -175,12 +173,15 @@ impl OutputState {
         *self.unfinished(kind) = line;
     }
 
-    /// Records a line, unless it is blank.
+    /// Records a line. A blank one is kept only as a part of a traceback.
     fn record(&mut self, kind: StreamKind, line: &[u8]) {
         let text = String::from_utf8_lossy(line);
         let text = cleave_protocol::readable::without_colours(&text);
         let text = self.recorder.settings.redact(&text);
         let text = text.trim_end();
+        if matches!(kind, StreamKind::Stderr) {
+            self.printed.errors.push(text);
+        }
         if text.is_empty() {
             return;
         }
@@ -190,13 +191,6 @@ impl OutputState {
         };
         let log = self.recorder.record(level, text, &self.name, &self.trace);
         self.printed.logs.push(log);
-        if level == "stderr" {
-            let errors = &mut self.printed.errors;
-            if errors.len() == ERROR_LINES_MAX {
-                errors.pop_front();
-            }
-            errors.push_back(text.to_owned());
-        }
     }
 }
 

@@ -254,8 +254,10 @@ fn tick(guest: &mut StoreState, id: Option<active_calls::CallId>) -> UpdateDeadl
 /// Polls a store's future with the ticker and the codec's timing enabled.
 async fn with_ticker<F: Future>(pool: &PoolState, cpu_permit: &CpuPermit, future: F) -> F::Output {
     let mut future = pin!(future);
+    cpu_permit.clock.reset(true);
     std::future::poll_fn(|context| {
-        cpu_permit.resumption.note();
+        // The clock never pauses to add up polls, because they also run the callees of this process.
+        cpu_permit.clock.resume();
         let _running = pool.spec.executor.enter_guest();
         timing::with_timing(true, || future.as_mut().poll(context))
     })

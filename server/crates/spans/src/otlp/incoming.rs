@@ -13,6 +13,7 @@ use cleave_common::clock::Clock;
 use cleave_protocol::name::traced::TRACED_NAME_BYTES_MAX;
 use cleave_protocol::readable::decode_letters;
 use cleave_protocol::span::{Attribute, Link, STACKTRACE, Stages, Value};
+use cleave_protocol::stack_text::shorten;
 use cleave_protocol::{
     EdgeName, ErrorCode, HandlerName, NodeName, Span, SpanId, SpanKind, SpanStatus, TraceId, Transport,
 };
@@ -20,7 +21,7 @@ use parking_lot::Mutex;
 
 use super::conventions::SCOPE;
 use super::model::{self, InstrumentationScope, KeyValue, Resource, TracesData, find_text};
-use crate::span_limits::{ATTRIBUTES_MAX, NAME_BYTES_MAX, TEXT_BYTES_MAX, truncate};
+use crate::span_limits::{ATTRIBUTES_MAX, NAME_BYTES_MAX, truncate};
 use crate::stages::{self, CALLEE_KEYS, CALLER_KEYS};
 
 mod logs;
@@ -109,7 +110,9 @@ impl SpanConverter {
         if start_unix_ns > latest_ns || span.end_time_unix_nano > i64::MAX as u64 {
             return Err("a span starts more than a day ahead of this machine's clock");
         }
-        let is_ours = scope.name == SCOPE;
+        // The span of a guest is exported in the scope of its library.
+        let of_guest = find_text(&span.attributes, fields::GUEST_SCOPE_NAME);
+        let is_ours = scope.name == SCOPE || of_guest == Some(scope.name.as_str());
         let service = find_text(&resource.attributes, fields::SERVICE_NAME).unwrap_or_default();
         let handler = self.handler(service, is_ours);
         let node = self.node(resource, &handler);
@@ -246,7 +249,7 @@ impl SpanConverter {
         }
         out.attributes = attributes.all;
         keep_further_links(&mut out.attributes, span);
-        out.logs = logs::events_to_logs(events, out.start_unix_ns);
+        out.logs = logs::events_to_logs(&logs::kept_events(events), out.start_unix_ns);
     }
 
     /// Returns false for an edge or placement that cannot be added to the names of the store.
@@ -303,7 +306,8 @@ impl SpanConverter {
                 Value::Int(early_ns.cast_signed()),
             ));
         }
-        out.logs = logs::events_to_logs(&span.events, out.start_unix_ns);
+        let events = logs::kept_events(&span.events);
+        out.logs = logs::events_to_logs(&events, out.start_unix_ns);
         let excess_events = (span.events.len() - out.logs.len()) as u64;
         keep_dropped_count(
             &mut preserved,
@@ -311,10 +315,11 @@ impl SpanConverter {
             excess_events + u64::from(span.dropped_events_count),
         );
         keep_further_links(&mut preserved, span);
-        preserved.extend(logs::event_lines_attribute(&span.events));
+        preserved.extend(logs::event_lines_attribute(&events));
 
         // One attribute is reserved for the number of dropped ones.
         let mut attributes = BoundedAttributes::new(ATTRIBUTES_MAX.saturating_sub(preserved.len() + 1));
+        attributes.reserve(logs::exception_attributes(&events));
         let span_attributes = span.attributes.iter().filter(|pair| !is_reserved_key(&pair.key));
         span_attributes.for_each(|pair| attributes.add(span_prefix(&pair.key), pair));
         let is_field = |pair: &&KeyValue| [fields::SERVICE_NAME, fields::NODE].contains(&pair.key.as_str());
@@ -327,7 +332,7 @@ impl SpanConverter {
             .filter(|pair| !is_field(pair))
             .count();
         let dropped = received.saturating_sub(attributes.all.len()) as u64;
-        logs::keep_event_details(&span.events, &mut attributes);
+        logs::keep_event_details(&events, &mut attributes);
         let (attributes, displaced) = attributes.finish();
         let dropped = dropped + displaced + u64::from(span.dropped_attributes_count);
         keep_dropped_count(&mut preserved, fields::DROPPED_ATTRIBUTES, dropped);
@@ -461,7 +466,7 @@ fn kind(number: i32) -> SpanKind {
 fn failed(code: ErrorCode, message: &str) -> SpanStatus {
     SpanStatus::Failed {
         code,
-        message: truncate(message, TEXT_BYTES_MAX).to_owned(),
+        message: shorten(message).into_owned(),
     }
 }
 

@@ -88,10 +88,15 @@ pub fn resource_attributes(span: &Span) -> Vec<KeyValue> {
 }
 
 fn scope(span: &Span) -> InstrumentationScope {
-    let (name, version) = match find_text(span, fields::SCOPE_NAME) {
-        None => (SCOPE, env!("CARGO_PKG_VERSION")),
-        Some(name) => (name, find_text(span, fields::SCOPE_VERSION).unwrap_or_default()),
+    let named = |name, version| {
+        Some((
+            find_text(span, name)?,
+            find_text(span, version).unwrap_or_default(),
+        ))
     };
+    let (name, version) = named(fields::SCOPE_NAME, fields::SCOPE_VERSION)
+        .or_else(|| named(fields::GUEST_SCOPE_NAME, fields::GUEST_SCOPE_VERSION))
+        .unwrap_or((SCOPE, env!("CARGO_PKG_VERSION")));
     InstrumentationScope {
         name: name.to_owned(),
         version: version.to_owned(),

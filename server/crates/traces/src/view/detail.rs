@@ -36,7 +36,9 @@ impl Traces {
             return Ok(None);
         };
         let linked = self.links(trace_id).await?;
-        let order = layout.tree.first_spans(SPANS_MAX);
+        let order = layout
+            .tree
+            .first_spans(SPANS_MAX, |at| layout.columns.has_failed(at));
         let at: Vec<usize> = order.iter().map(|at| *at as usize).collect();
         let spans = self.spans_at(&layout.columns, &at).await?;
         let truncated = layout.columns.len() - order.len();

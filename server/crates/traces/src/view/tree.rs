@@ -113,14 +113,24 @@ impl Tree {
         Some(start.saturating_sub(saturating_i64(spans.start_ns[at]))).filter(|ns| *ns != 0)
     }
 
-    /// Returns at most `max` indices in tree order. Upper levels are chosen first, so the parent of each span is
-    /// included.
-    pub(crate) fn first_spans(&self, max: usize) -> Vec<u32> {
+    /// Returns at most `max` indices in tree order. Failed spans and their ancestors are chosen first, and upper levels
+    /// before lower ones. So the parent of each span is included.
+    pub(crate) fn first_spans(&self, max: usize, has_failed: impl Fn(usize) -> bool) -> Vec<u32> {
         if self.order.len() <= max {
             return self.order.clone();
         }
+
+        let mut leads_to_failure = vec![false; self.depth.len()];
+        for at in self.order.iter().rev().map(|at| *at as usize) {
+            let below = self
+                .children(at)
+                .iter()
+                .any(|child| leads_to_failure[*child as usize]);
+            leads_to_failure[at] = below || has_failed(at);
+        }
+
         let mut by_level = self.order.clone();
-        by_level.sort_by_key(|at| self.depth[*at as usize]);
+        by_level.sort_by_key(|at| (!leads_to_failure[*at as usize], self.depth[*at as usize]));
         let mut keep = vec![false; self.depth.len()];
         for at in by_level.into_iter().take(max) {
             keep[at as usize] = true;

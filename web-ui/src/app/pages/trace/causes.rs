@@ -13,7 +13,6 @@ use crate::app::api;
 use crate::app::components::table::{Column, table};
 use crate::app::components::{badges, prose};
 use crate::app::optional::OptionalSignal;
-use crate::format;
 
 /// End of the names of attributes with a stack trace, such as `exception.stacktrace`.
 pub const STACK_TRACE: &str = ".stacktrace";
@@ -25,11 +24,15 @@ const COLUMNS: [Column<'static>; 4] = [
         "A function of the handler. One that the compiler has inlined counts for its caller.",
     ),
     Column::new(
-        "samples",
+        "time",
         "num",
-        "The samples in which it was running. A running call gets about one in each millisecond.",
+        "The time in which it was running, with its calls of the host. It is estimated from samples of the stack.",
     ),
-    Column::new("own", "num", "Their share of all samples of the call."),
+    Column::new(
+        "own",
+        "num",
+        "The share of that in the time for which the call was running.",
+    ),
     Column::new(
         "with callees",
         "num",
@@ -90,20 +93,20 @@ fn profile_card(profile: &Profile) -> AnyView {
         view! {
             <tr>
                 <td class="function" translate="no">{readable(&function.name)}</td>
-                <td class="num">{format::count(function.own.into())}</td>
-                <td class="num">{profile.share(function.own)}</td>
-                <td class="num">{profile.share(function.total)}</td>
+                <td class="num">{profile.own_time(function)}</td>
+                <td class="num">{profile.own_share(function)}</td>
+                <td class="num">{profile.total_share(function)}</td>
             </tr>
         }
     };
-    let samples = format::plural(profile.samples.into(), "sample", "samples");
+    let basis = profile.basis();
     let note = profile
         .note
         .as_ref()
         .map(|note| view! { <p class="small warn">{prose::with_code(note)}</p> });
     view! {
         <section class="card profile" data-profile="">
-            <div class="card-head"><h2>"Costliest functions"</h2><span class="num">{samples}</span></div>
+            <div class="card-head"><h2>"Costliest functions"</h2><span class="num">{basis}</span></div>
             {note}
             {table("rows small", &COLUMNS, profile.functions.iter().map(row).collect_view())}
         </section>

@@ -9,7 +9,7 @@ use cleave_protocol::span::{Attribute, Value};
 use serde_json::{Map, Value as Json};
 
 use super::super::model::{self, AnyValue, KeyValue};
-use crate::span_limits::{KEY_BYTES_MAX, TEXT_BYTES_MAX, truncate};
+use crate::span_limits::{KEY_BYTES_MAX, TEXT_BYTES_MAX, limit_text, truncate};
 
 /// A list of attributes with a maximum length.
 #[derive(Debug)]
@@ -18,6 +18,8 @@ pub(super) struct BoundedAttributes {
     /// Original types of values that became strings, by attribute name.
     original_types: Map<String, Json>,
     capacity: usize,
+    /// The places that are kept free for later attributes.
+    reserved: usize,
 }
 
 impl BoundedAttributes {
@@ -26,13 +28,29 @@ impl BoundedAttributes {
             all: Vec::new(),
             original_types: Map::new(),
             capacity,
+            reserved: 0,
         }
+    }
+
+    /// Keeps places free, but no more than half of all.
+    pub(super) fn reserve(&mut self, places: usize) {
+        self.reserved = places.min(self.capacity / 2);
+    }
+
+    pub(super) fn release(&mut self, places: usize) {
+        self.reserved = self.reserved.saturating_sub(places);
+    }
+
+    fn is_full(&self) -> bool {
+        // The attribute with the original types must not displace a reserved one.
+        let for_types = usize::from(self.reserved > 0);
+        self.all.len() + self.reserved + for_types >= self.capacity
     }
 
     /// Adds an attribute, with `prefix` before its name. Drops it if the name is empty or too long.
     pub(super) fn add(&mut self, prefix: &'static str, pair: &KeyValue) {
         let is_valid_key = !pair.key.is_empty() && prefix.len() + pair.key.len() <= KEY_BYTES_MAX;
-        if self.all.len() >= self.capacity || !is_valid_key {
+        if self.is_full() || !is_valid_key {
             return;
         }
         let key = format!("{prefix}{}", pair.key);
@@ -45,7 +63,7 @@ impl BoundedAttributes {
 
     /// Adds an attribute that is already converted.
     pub(super) fn push(&mut self, attribute: Attribute) {
-        if self.all.len() < self.capacity {
+        if !self.is_full() {
             self.all.push(attribute);
         }
     }
@@ -71,7 +89,7 @@ fn value(pair: &KeyValue) -> (Value, Option<&'static str>) {
     use model::Value as Given;
     match model::attribute_value(pair) {
         None | Some(Given::StringValueStrindex(_)) => (text_value(""), Some("empty")),
-        Some(Given::StringValue(text)) => (text_value(text), None),
+        Some(Given::StringValue(text)) => (Value::Text(limit_text(&pair.key, text).into()), None),
         Some(Given::BoolValue(value)) => (Value::Bool(*value), None),
         Some(Given::IntValue(value)) => (Value::Int(*value), None),
         Some(Given::DoubleValue(value)) if value.is_finite() => (Value::Float(*value), None),

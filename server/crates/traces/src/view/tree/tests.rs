@@ -203,7 +203,7 @@ fn the_first_rows_keep_their_parents() {
     ];
     let tree = build_tree(&spans, Some(1));
     let ids = |max| -> Vec<u64> {
-        tree.first_spans(max)
+        tree.first_spans(max, |_| false)
             .into_iter()
             .map(|at| spans[at as usize].id)
             .collect()
@@ -211,6 +211,7 @@ fn the_first_rows_keep_their_parents() {
     assert_eq!(ids(9), [1, 2, 3, 4, 5]);
     assert_eq!(ids(3), [1, 2, 4]);
     assert_eq!(ids(4), [1, 2, 3, 4]);
+    assert_eq!(tree.first_spans(3, |at| spans[at].id == 5), [0, 3, 4]);
 }
 
 #[test]
