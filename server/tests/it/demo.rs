@@ -3,6 +3,7 @@
 
 mod compare;
 mod help_examples;
+mod lessons;
 mod process;
 
 use std::io::Write as _;

@@ -137,7 +137,7 @@ pub(super) async fn shown_sizes(page: &mut Page) -> (String, [[MessageSize; 2]; 
     (call.split('"').nth(1).expect("an id").to_owned(), sizes)
 }
 
-/// Splits a handler off in the third step and opens another page, which restores the placement.
+/// Splits a handler off in the third step and opens another page, which ends that placement.
 pub(super) async fn leave_tutorial(page: &mut Page) {
     page.click(".lesson-list li:nth-child(3) a").await;
     page.wait_for("[data-step='3']").await;
@@ -153,8 +153,8 @@ pub(super) async fn leave_tutorial(page: &mut Page) {
     .await;
     cleave::visit(page, "nodes").await;
     page.wait_until(
-        "the settings to be restored",
-        "document.querySelector(\"[data-banner='tour']:not([hidden])\")?.innerText.includes('are restored')",
+        "the end of the tour",
+        "document.querySelector(\"[data-banner='tour']:not([hidden])\")?.innerText.includes('has ended')",
     )
     .await;
 }

@@ -64,6 +64,49 @@ fn lab_is_started_and_removed_without_warnings() {
     assert!(!output.contains("WARN"), "{output}");
 }
 
+/// Waits until a condition holds for the `text` of a response.
+async fn wait_for_response(page: &mut Page, path: &str, condition: &str) {
+    let expression = format!("fetch('{path}').then(response => response.text()).then(text => {condition})");
+    page.wait_until(&format!("{condition} in {path}"), &expression)
+        .await;
+}
+
+#[test]
+#[ignore = "needs browser"]
+fn changes_survive_a_reload_and_end_with_leaving_or_closing() {
+    let scenario = async |page: &mut Page, url: &str| {
+        page.goto(&format!("{url}/labs/paxos/1")).await;
+        deploy(page).await;
+        page.wait_for("[data-action='do-1']").await;
+        page.goto(&format!("{url}/labs")).await;
+        page.wait_for("[data-lab='paxos'] [data-running]").await;
+        assert_eq!(page.texts("[data-running]").await.len(), 1);
+
+        page.click("[data-lab='paxos']").await;
+        page.click("main header a[href='/']").await;
+        page.wait_for("[data-banner='tour'] [data-action='end-labs']")
+            .await;
+        page.click("[data-nav='labs']").await;
+        page.wait_for("[data-running]").await;
+        page.click("[data-nav='learn']").await;
+        wait_for_response(page, endpoints::HANDLERS.url(), "!text.includes('acceptor-')").await;
+
+        page.goto(&format!("{url}/learn/8")).await;
+        page.click("[data-action='do']").await;
+        page.wait_for("[data-action='undo']").await;
+        page.goto(&format!("{url}/learn/3")).await;
+        page.wait_for("[data-action='undo']").await;
+        page.goto("about:blank").await;
+    };
+    with_demo(scenario, |api| {
+        wait_for("the lease to expire", || {
+            let status = api.fetch(&endpoints::PLACEMENT);
+            let has_ended = status.after_tour.is_none() && status.actual == status.file;
+            has_ended.then_some(()).ok_or_else(|| format!("{status:?}"))
+        });
+    });
+}
+
 #[test]
 #[ignore = "needs browser"]
 fn demo_offers_a_topic_whose_subscribers_each_get_a_message() {
@@ -73,18 +116,18 @@ fn demo_offers_a_topic_whose_subscribers_each_get_a_message() {
             .await;
         page.wait_for("[data-topic='news'] [data-action='publish']").await;
         page.wait_for("[data-action='delete-lab']").await;
-    };
-    let output = with_demo(scenario, |api| {
-        let publish = Req::to(&endpoints::PUBLISH_MESSAGE.at("news")).json(&json!({"text": "Hello"}));
-        assert!(api.send(publish).status.is_success());
 
+        // The example ends with its page.
+        let publish = "fetch('/api/v1/topics/news/messages', {
+            method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ text: 'Hello' })
+        }).then(response => response.ok)";
+        assert_eq!(page.evaluate(publish).await, true);
         for subscriber in ["newsletter-1", "search-1"] {
-            wait_for(subscriber, || {
-                let logs = api.send(Req::to(&endpoints::HANDLER_LOGS.at(subscriber))).text();
-                if logs.contains("received Hello") { Ok(()) } else { Err(logs) }
-            });
+            let logs = endpoints::HANDLER_LOGS.at(subscriber);
+            wait_for_response(page, logs.url(), "text.includes('received Hello')").await;
         }
-    });
+    };
+    let output = with_demo(scenario, |_| ());
     assert!(!output.contains("WARN"), "{output}");
 }
 
