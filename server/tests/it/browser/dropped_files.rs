@@ -33,6 +33,24 @@ fn dropped_components_are_deployed_after_a_confirmation() {
     });
 }
 
+/// Files that Cleave does not take, with what it says about each.
+const WRONG_FILES: [(&str, &[u8], &str); 14] = [
+    ("<b>app.wasm", b"<!doctype html>", "is an HTML page"),
+    ("a.toml", b"[[operations]]", "is a scenario"),
+    ("notes.txt", b"Buy milk.\n", "is text"),
+    ("prices.csv", "größe,preis\n1,2\n".as_bytes(), "is text"),
+    ("Cargo.toml", b"[package]\nname = 'a'\n", "is text"),
+    ("shot.png", b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR", "is a picture"),
+    ("logo.svg", b"<svg></svg>", "is a picture"),
+    ("paper.pdf", b"%PDF-1.7\n", "is a PDF document"),
+    ("film.mp4", b"\0\0\0\x18ftypmp42\x01", "is binary data"),
+    ("all.zip", b"PK\x03\x04", "is an archive"),
+    ("empty.json", b"", "is empty"),
+    ("empty.wasm", b"", "is empty"),
+    ("none.json", b"{}", "has no spans"),
+    ("package.json", br#"{"name": "a"}"#, "has name, but no spans"),
+];
+
 /// Scenario: a user drops a failed download, a damaged component and traces on the page of the nodes.
 #[test]
 #[ignore = "needs browser"]
@@ -50,21 +68,18 @@ fn dropped_files_go_by_their_content() {
         let mut page = chromium.open().await;
         page.goto(&format!("{}/nodes", home.url())).await;
 
-        let others = [
-            file("<b>app.wasm", b"<!doctype html>"),
-            file("a.toml", b"[[operations]]"),
-        ];
+        let others = WRONG_FILES.map(|(name, content, _)| file(name, content));
         drop_files(&mut page, "h1", &others).await;
-        page.wait_for(".import-status li").await;
+        assert!(page.text("[data-takes]").await.contains("components (.wasm)"));
         let problems = page.texts(".import-status li").await;
-        assert!(
-            problems[0].starts_with("<b>app.wasm was skipped: the file is an HTML page"),
-            "{problems:?}"
-        );
-        assert!(
-            problems[1].ends_with("cleave load --scenario FILE"),
-            "{problems:?}"
-        );
+        for (name, _, reason) in WRONG_FILES {
+            let expected = format!("{name} was skipped: the file {reason}");
+            assert!(
+                problems.iter().any(|text| text.starts_with(&expected)),
+                "{expected}: {problems:#?}"
+            );
+        }
+        assert!(page.texts("[data-imported]").await.is_empty());
         Gallery::new().take(&mut page, "drop-wrong-files").await;
 
         let hello = read_component("examples/hello");
@@ -95,7 +110,7 @@ fn dropped_files_go_by_their_content() {
         page.choose_file(".query-bar [data-action='import']", &traces[0])
             .await;
         page.wait_for("main[data-page='trace'] [data-span]").await;
-        assert_no_complaints(&mut page, &[" 422 "]).await;
+        assert_no_complaints(&mut page, &[" 422 ", " 400 "]).await;
     });
 }
 

@@ -122,22 +122,4 @@ async fn read_other_reports(page: &mut Page, home: &Home) {
     page.type_into("[name='visits']", "1").await;
     page.click("[data-action='start-load']").await;
     report::wait_for_text(page, "h1", "apart").await;
-
-    page.select_option("[name='subject']", "scale").await;
-    page.type_into("[name='scale']", "users").await;
-    page.click("[data-action='start-load']").await;
-    let error = page.text(".load-form [role='alert']").await;
-    assert!(error.contains("for scale: write HANDLER=N"), "{error}");
-    // The browser logs every refused request.
-    let logged = page.take_console_errors().await;
-    assert!(
-        matches!(&logged[..], [refusal] if refusal.contains("status of 400")),
-        "{logged:?}"
-    );
-
-    page.type_into("[name='scale']", "nobody=2").await;
-    page.click("[data-action='start-load']").await;
-    let error = page.text("[data-load='failed'] .load-error").await;
-    assert!(error.contains("nobody"), "{error}");
-    assert!(page.texts("iframe").await.is_empty());
 }

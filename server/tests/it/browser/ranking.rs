@@ -39,17 +39,21 @@ fn chosen_cut_is_applied_unless_the_handlers_have_changed() {
         follow_ranking(&mut page).await;
         read_report(&mut page, &home).await;
 
-        page.click("[data-action='show-cut']").await;
+        page.press_by_keyboard("[data-action='show-cut']").await;
+        page.wait_for("[data-cut='waiting']").await;
+        assert!(page.texts("[data-action='apply-cut']").await.is_empty());
+        page.evaluate("window.shown.state = 'finished'").await;
         let effect = page.text("[data-cut='proposed']").await;
         assert!(effect.contains("“Undo” goes back to “together”"), "{effect}");
         page.wait_for("[data-handler='pricing'].in-cut").await;
         assert_eq!(page.texts(".in-cut b").await, ["pricing"]);
         Gallery::new().take(&mut page, "ranking-cut").await;
 
-        page.click("[data-action='apply-cut']").await;
+        page.press_by_keyboard("[data-action='apply-cut']").await;
         page.wait_for("[data-cut='applied']").await;
         assert_eq!(placement(), "groups [pricing]");
-        page.click("[data-action='undo-cut']:focus").await;
+        page.wait_for("[data-action='undo-cut']:focus").await;
+        page.send_key("Enter").await;
         page.wait_for("[data-cut='proposed']").await;
         assert_eq!(placement(), "together");
 
@@ -109,6 +113,9 @@ async fn follow_ranking(page: &mut Page) {
     page.evaluate(FAKE_TEST).await;
 
     page.wait_for("[name='request']:focus").await;
+    page.type_into("[name='size-for']", "many").await;
+    page.click("[data-action='measure']").await;
+    page.wait_for("[name='size-for']:focus ~ [role='alert']").await;
     page.type_into("[name='size-for']", "500").await;
     page.click("[data-action='measure']").await;
     page.wait_for("[data-estimate]").await;
@@ -119,8 +126,8 @@ async fn follow_ranking(page: &mut Page) {
     assert_eq!(page.texts("[data-estimate]").await.len(), 8);
     Gallery::new().take(page, "ranking-progress").await;
 
-    page.evaluate("Object.assign(window.shown, { state: 'finished', run: 1 })")
-        .await;
+    // It stores its run before it injects the faults.
+    page.evaluate("window.shown.run = 1").await;
 }
 
 async fn read_report(page: &mut Page, home: &Home) {

@@ -35,6 +35,10 @@ pub struct FirstSteps {
     toggle: PlacementToggle,
     /// A recent trace across processes.
     crossing: RwSignal<Option<TraceSummary>>,
+    /// Start of the newest trace that the page has seen.
+    newest_unix_ns: StoredValue<u64>,
+    /// Traces before this time ran in another placement.
+    placed_unix_ns: StoredValue<u64>,
     /// True if the node can choose requests by itself: a handler serves HTTP, or there is a scenario.
     has_target: Memo<bool>,
     is_split: Memo<bool>,
@@ -69,6 +73,8 @@ impl FirstSteps {
             traffic,
             toggle,
             crossing: RwSignal::new(None),
+            newest_unix_ns: StoredValue::new(0),
+            placed_unix_ns: StoredValue::new(0),
             has_target: Memo::new(move |_| {
                 traffic.has_scenario.get() == Some(true)
                     || live.handlers.with(|list| {
@@ -80,13 +86,15 @@ impl FirstSteps {
             has_experiment: Memo::new(move |_| live.status.is_some_and(|status| status.experiment.is_some())),
             next,
         };
-        Effect::new(move |_| live.new_traces.with(|traces| steps.note(traces.iter())));
 
         // An earlier trace does not show the new split.
         let placement = Memo::new(move |_| live.placement.map(|status| status.desired.clone()));
         Effect::new(move |was_known: Option<bool>| {
             if was_known == Some(true) {
                 steps.crossing.set(None);
+                steps
+                    .placed_unix_ns
+                    .set_value(steps.newest_unix_ns.get_value() + 1);
             }
             placement.is_some()
         });
@@ -114,9 +122,13 @@ impl FirstSteps {
     /// Looks for a trace across processes. The oldest trace comes first.
     pub fn note<'t>(self, traces: impl Iterator<Item = &'t TraceSummary>) {
         for trace in traces {
-            if self
-                .crossing
-                .with_untracked(|known| is_better_crossing(trace, known.as_ref()))
+            self.newest_unix_ns
+                .update_value(|newest| *newest = trace.start_unix_ns.max(*newest));
+            let is_current = trace.start_unix_ns >= self.placed_unix_ns.get_value();
+            if is_current
+                && self
+                    .crossing
+                    .with_untracked(|known| is_better_crossing(trace, known.as_ref()))
             {
                 self.crossing.set(Some(trace.clone()));
             }

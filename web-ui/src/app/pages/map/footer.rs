@@ -18,13 +18,13 @@ use crate::app::components::{async_state, prose, table};
 use crate::app::live::{FetchState, Live, fetch_into, fetch_repeatedly, store_result};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::pages::traces::{COLUMNS, summary_row};
-use crate::app::{api, shell};
-use crate::backlog::Backlog;
+use crate::app::{api, shell, while_shown};
 use crate::headlines::{self, HealthIssue};
 use crate::map::history;
 use crate::route::Route;
 
 const CONCERNS_INTERVAL: Duration = Duration::from_secs(5);
+const TRACES_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of traces.
 const TRACES_MAX: usize = 6;
 /// Number of traces that are fetched, because pages load many files.
@@ -179,29 +179,42 @@ fn is_shown(trace: &TraceSummary) -> bool {
     !is_static_file(&trace.name)
 }
 
-/// Returns the latest traces. They stay in place while the user works with them.
+/// Returns the latest traces of the application. They stay in place while the user works with them.
+///
+/// The events also have the traces of experiments, so they only say that the list must be read again.
 pub fn recent_traces(live: Live, steps: FirstSteps) -> AnyView {
     let list: RwSignal<FetchState<Vec<TraceSummary>>> = RwSignal::new(FetchState::Loading);
     let hold = Hold::new();
-    let backlog = StoredValue::new(Backlog::default());
+    let (is_stale, is_reading) = (StoredValue::new(false), StoredValue::new(false));
     let read = move || {
-        let request = backlog.write_value().begin();
+        is_stale.set_value(is_reading.get_value());
+        if is_reading.get_value() {
+            return;
+        }
+
+        is_reading.set_value(true);
         spawn_local(async move {
-            let page = api::fetch(&endpoints::TRACES.with("limit", FETCHED)).await;
-            // Another request may have started, or the page may have been closed.
-            let Some(fresh) = backlog.try_update_value(|backlog| backlog.end(request)).flatten() else {
-                return;
-            };
-            steps.note(page.iter().flat_map(|page| page.items.iter().rev()));
-            let has_rows = list.with_untracked(|list| list.ready().is_some());
-            if has_rows && hold.is_held.get_untracked() {
+            let page = api::fetch(
+                &endpoints::TRACES
+                    .with("limit", FETCHED)
+                    .with("experiments", false),
+            )
+            .await;
+            // The page may have been closed.
+            if is_reading.try_set_value(false).is_some() {
                 return;
             }
-            let shown = |page: TracePage| page.items.into_iter().filter(is_shown).take(TRACES_MAX).collect();
-            store_result(list, page.map(shown));
-            prepend(list, fresh);
+
+            steps.note(page.iter().flat_map(|page| page.items.iter().rev()));
+            let has_rows = list.with_untracked(|list| list.ready().is_some());
+            if !(has_rows && hold.is_held.get_untracked()) {
+                let shown =
+                    |page: TracePage| page.items.into_iter().filter(is_shown).take(TRACES_MAX).collect();
+                store_result(list, page.map(shown));
+            }
         });
     };
+
     Effect::new(move |_| {
         live.reconnects.track();
         // A list that was held has missed traces.
@@ -210,14 +223,15 @@ pub fn recent_traces(live: Live, steps: FirstSteps) -> AnyView {
         }
     });
     Effect::new(move |before: Option<()>| {
-        let fresh = live.new_traces.get();
-        // Traces of earlier events are part of the first response.
-        if before.is_none() || hold.is_held.get_untracked() {
-            return;
-        }
-        let fresh = backlog.write_value().offer(fresh);
-        prepend(list, fresh.unwrap_or_default());
+        live.new_traces.track();
+        is_stale.update_value(|is_stale| *is_stale |= before.is_some());
     });
+    while_shown::repeat(TRACES_INTERVAL, move || {
+        if is_stale.get_value() {
+            read();
+        }
+    });
+
     let empty = || {
         async_state::empty(
             "No traces yet",
@@ -232,19 +246,6 @@ pub fn recent_traces(live: Live, steps: FirstSteps) -> AnyView {
         </section>
     }
     .into_any()
-}
-
-/// Inserts traces at the top, oldest first.
-fn prepend(list: RwSignal<FetchState<Vec<TraceSummary>>>, fresh: Vec<TraceSummary>) {
-    list.update(|list| {
-        let FetchState::Ready(list) = list else { return };
-        for trace in fresh.into_iter().filter(is_shown) {
-            if !list.iter().any(|known| known.trace_id == trace.trace_id) {
-                list.insert(0, trace);
-            }
-        }
-        list.truncate(TRACES_MAX);
-    });
 }
 
 fn trace_rows(list: RwSignal<FetchState<Vec<TraceSummary>>>) -> AnyView {
