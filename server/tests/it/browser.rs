@@ -8,6 +8,7 @@
     reason = "what fails here fails the test, and says where"
 )]
 
+mod address;
 mod axe;
 mod benchmark_probe;
 mod canary;
@@ -44,6 +45,7 @@ mod shop;
 mod text;
 mod trace;
 mod traces;
+mod true_state;
 mod watching;
 
 use std::path::{Path, PathBuf};

@@ -20,7 +20,7 @@ const KEYS: [(&str, &str); 14] = [
     ("/", "Filter the list"),
     ("j  k", "Next / previous row"),
     ("Enter", "Open or select row"),
-    ("Esc", "Close the details of a call"),
+    ("Esc", "Close a menu or the details of a call, cancel a drag"),
     ("x", "Select row (traces, messages)"),
     ("[  ]", "Previous / next span, search hit or tour step"),
     ("←  →", "Collapse / expand row"),

@@ -167,3 +167,17 @@ fn base64_round_trips() {
         assert_eq!(decode(bad), None, "{bad}");
     }
 }
+
+#[test]
+fn obstacle_names_the_first_field_and_counts_the_others() {
+    let error = |pointer: &str| FieldError {
+        pointer: pointer.to_owned(),
+        message: "is missing".to_owned(),
+    };
+    assert_eq!(obstacle(&[], false), None);
+    assert_eq!(
+        obstacle(&[error("/amount/units"), error("/to")], false).unwrap(),
+        "To call, correct `amount.units`: is missing. 1 more to correct."
+    );
+    assert!(obstacle(&[error("/to")], true).unwrap().contains("JSON"));
+}

@@ -18,6 +18,7 @@ use super::{cleave, run_scenario, screenshots_dir};
 use crate::support::{Home, Req};
 
 const STOCK: &str = "华东区域库存服务";
+pub(super) const SERVICES: [&str; 3] = ["web", STOCK, "cart"];
 const REQUESTS: u64 = 100;
 /// Start of the first request, in ms since the Unix epoch. Files are often much older than the node.
 const START_MS: u64 = 1_700_000_000_000;
@@ -72,7 +73,7 @@ fn dropped_traces_show_their_map_and_predictions() {
 }
 
 /// Returns the spans of one service as OTLP JSON.
-fn file_of(service: &str) -> String {
+pub(super) fn file_of(service: &str) -> String {
     let attribute = |[key, value]: [&str; 2]| json!([{ "key": key, "value": { "stringValue": value } }]);
     let mut spans = Vec::new();
     for request in 1..=REQUESTS {
