@@ -450,8 +450,7 @@ async fn renewed_token_reaches_the_next_block() {
 
 #[test]
 fn only_the_traced_share_of_the_requests_leaves_the_sampling_to_the_target() {
-    let untraced =
-        |share| Vec::from_iter((0..10_000).filter_map(|number| super::untraced_parent(number, share)));
+    let untraced = |share| Vec::from_iter((0..10_000).filter_map(|number| untraced_parent(number, share)));
     assert!(untraced(1.0).is_empty());
 
     // The standard deviation is 30.

@@ -103,7 +103,7 @@ impl Sizes {
                 service
                     .cores_interval
                     .map(cores_range)
-                    .or(service.cores.map(cores_text)),
+                    .or_else(|| service.cores.map(cores_text)),
             );
             cells.push(service.replicas_text());
         }
