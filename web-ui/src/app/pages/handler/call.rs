@@ -170,19 +170,6 @@ fn callables(interfaces: &[Interface]) -> Vec<Callable> {
 }
 
 impl CallForm {
-    /// Says why the function cannot be called yet. The wrong field can be out of sight, or only in the JSON.
-    fn obstacle(self) -> String {
-        let first = self.form.errors.with(|errors| errors.first().cloned());
-        match first {
-            _ if self.json_error.get().is_some() => "Correct the JSON first.".to_owned(),
-            Some(error) => match error.pointer.strip_prefix('/') {
-                Some(field) => format!("Correct `{}` first: {}", field.replace('/', "."), error.message),
-                None => format!("Correct the arguments first: {}", error.message),
-            },
-            None => String::new(),
-        }
-    }
-
     fn view(self) -> AnyView {
         let name_of = move |name: &Option<String>| {
             self.callables.with_value(|all| {
@@ -223,7 +210,6 @@ impl CallForm {
                             <button class="btn go" type="submit" data-action="call" aria-describedby="call-obstacle" disabled=move || obstacle.with(Option::is_some) || waiting()>"Call"</button>
                             <button class="btn" type="button" on:click=move |_| self.reset()>"Clear"</button>
                         </p>
-                        <p class="small bad" data-call="blocked" hidden=move || !blocked()>{move || prose::with_code(&self.obstacle())}</p>
                         <p class="small bad" id="call-obstacle">{prose::changing(move || obstacle.get())}</p>
                         <p class="small soft">"Traces and edges name the caller "<code>"cli"</code>", as for every call by hand: from this page, a terminal or the API."</p>
                     </form>
