@@ -212,6 +212,7 @@ fn a_rejected_message_is_corrected_and_retried() {
         queues::pause_and_send(&mut page).await;
         queues::retry(&mut page).await;
         queues::correct(&mut page).await;
+        queues::delete_while_refused(&mut page, &home).await;
         let complaints = page.take_console_errors().await;
         assert!(complaints.is_empty(), "{}", complaints.join("\n"));
     });

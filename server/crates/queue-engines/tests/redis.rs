@@ -329,3 +329,44 @@ async fn topic_that_fills_the_memory_is_delivered() {
         process(&*subscriber).await;
     }
 }
+
+#[tokio::test]
+#[ignore = "needs redis"]
+async fn oldest_message_of_a_long_queue_is_found_behind_the_dead_ones() {
+    // More than a script reads in one step.
+    const MESSAGES: usize = 600;
+    let server = servers::redis(&[]);
+    let engine = open(&server.url(), Durability::Memory).await.unwrap();
+    let sent_ms = async |id| {
+        engine
+            .message(&queue(), id)
+            .await
+            .unwrap()
+            .map(|stored| stored.message.enqueued_unix_ms)
+    };
+    let oldest_ms = async || engine.status().await.unwrap()[&queue()].oldest_sent_ms;
+
+    let first = engine.enqueue(message("dead")).await.unwrap();
+    join_all((1..MESSAGES).map(|_| engine.enqueue(message("dead")))).await;
+    for _ in 0..MESSAGES {
+        let lease = engine.lease(&queue(), 1, MINUTE).await.unwrap().remove(0);
+        let last = Settlement::FailedWith {
+            error: cleave_queue_engines::lease_expired(),
+            retry_after: None,
+        };
+        engine.settle(lease.fence(), last).await.unwrap();
+    }
+
+    let waiting = engine.enqueue(message("waiting")).await.unwrap();
+    join_all((1..MESSAGES).map(|_| engine.enqueue(message("waiting")))).await;
+    // The second search begins where the first one has ended.
+    for _ in 0..2 {
+        assert_eq!(oldest_ms().await, sent_ms(waiting).await);
+    }
+
+    engine
+        .retry(&Selection::all(queue()).with_id(first))
+        .await
+        .unwrap();
+    assert_eq!(oldest_ms().await, sent_ms(first).await);
+}

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::cleave;
 use super::gallery::Gallery;
-use crate::support::{Home, Req, card_form, rejecting_consumer, wait_for};
+use crate::support::{Home, Req, card_form, messages, rejecting_consumer, send_request, wait_for};
 
 /// An address to which no e-mail can be sent.
 const WRONG_ADDRESS: &str = "robin@nowhere";
@@ -118,6 +118,52 @@ pub(super) async fn correct(page: &mut Page) {
     page.wait_for("main[data-page='message'] [data-state='done']")
         .await;
     assert_eq!(page.text("[data-content]").await, "{\n  \"coffee\": 3\n}");
+}
+
+/// Reads why the messages wait, and deletes them. Each button spares those that arrive during its question.
+pub(super) async fn delete_while_refused(page: &mut Page, home: &Home) {
+    let fault = [
+        "fault",
+        "set",
+        "clerk",
+        "--errors",
+        "100%",
+        "--for",
+        "1h",
+        "--server",
+        &home.url(),
+    ];
+    crate::support::cleave(&fault).ok();
+    let send = |text: &str| {
+        // The delay keeps it from being leased during a question.
+        let message = json!({"text": text, "delay_ms": if text == "refused" { 0 } else { 3_600_000 }});
+        home.api.send(send_request("orders", &message)).expect::<Value>()["id"].as_i64()
+    };
+
+    send("refused");
+    page.goto(&format!("{}/queues/orders?state=ready", home.url()))
+        .await;
+    page.wait_for("[data-obstacle='failing']").await;
+    assert!(
+        page.text("[data-last-failure='refused']")
+            .await
+            .contains("was refused")
+    );
+
+    for action in ["purge", "delete-all"] {
+        page.click(&format!("[data-action='{action}']")).await;
+        page.wait_for(&format!("[data-action='{action}-really']")).await;
+        let later = send("later");
+        page.click(&format!("[data-action='{action}-really']")).await;
+
+        wait_for("the deletion", || {
+            let left: Vec<_> = messages(home, "orders", "ready")
+                .iter()
+                .map(|message| Some(message.id))
+                .collect();
+            if left == [later] { Ok(()) } else { Err(format!("{left:?}")) }
+        });
+    }
 }
 
 /// Places an order whose e-mail cannot be sent, and waits until the message is dead.

@@ -370,6 +370,32 @@ async fn unavailable_handler_uses_no_tries() {
 }
 
 #[tokio::test]
+async fn only_refusal_that_has_reached_the_handler_has_a_span() {
+    let behaviors = [
+        FakeBehavior::Unsent,
+        FakeBehavior::Fail(ErrorCode::Overloaded),
+        FakeBehavior::Ok,
+    ];
+    let mut harness = harness(&behaviors).await;
+    harness.queues().enqueue(call_message()).await.unwrap();
+
+    // The router and the runtime have spans of the second attempt, which need their root.
+    let refused = harness.next_span().await.status;
+    assert!(
+        matches!(
+            refused,
+            SpanStatus::Failed {
+                code: ErrorCode::Overloaded,
+                ..
+            }
+        ),
+        "{refused:?}"
+    );
+    assert_eq!(harness.next_span().await.status, SpanStatus::Ok);
+    eventually(async || harness.queues().list().await.unwrap()[0].refused_attempts == 2).await;
+}
+
+#[tokio::test]
 async fn service_that_refuses_a_message_may_have_run_and_uses_a_try() {
     for code in [ErrorCode::Overloaded, ErrorCode::NotFound] {
         let harness = harness(&[FakeBehavior::Fail(code), FakeBehavior::Ok]).await;

@@ -1,0 +1,132 @@
+//! A queue whose deliveries do not succeed says so, with the reason and the age of its oldest message.
+
+use cleave_common::clock::Clock;
+use cleave_protocol::Outcome;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::queues::Queue;
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::attention::{wait_all_is_well, wait_concern};
+use crate::support::{Home, Req, cleave, messages, rejecting_consumer, send_request, wait_for};
+
+const RULES: &str = r#"
+[traces]
+sampling = "all"
+
+[queue.orders]
+handler = "clerk"
+
+[queue.returns]
+handler = "clerk"
+backoff = "1h"
+"#;
+
+fn run(home: &Home, command: &str) -> String {
+    let server = format!("--server={}", home.url());
+    cleave(&Vec::from_iter(command.split(' ').chain([server.as_str()])))
+        .ok()
+        .stdout
+}
+
+fn send(home: &Home, queue: &str, text: &str) {
+    home.api
+        .send(send_request(queue, &json!({"text": text})))
+        .expect::<Value>();
+}
+
+/// Checks that the age of a queue is that of its only waiting message, and returns the queue.
+fn check_age(home: &Home, name: &str) -> Queue {
+    let sent_ms = wait_for("the message to wait", || {
+        let waiting = messages(home, name, "ready");
+        waiting
+            .first()
+            .map(|message| message.enqueued_unix_ms)
+            .ok_or_else(String::new)
+    });
+
+    let before_ms = Clock::system().unix_ms();
+    let queue = home.api.fetch(&endpoints::QUEUE.at(name)).queue;
+    let ages = before_ms - sent_ms..=Clock::system().unix_ms() - sent_ms;
+    assert!(
+        ages.contains(&queue.oldest_ms.unwrap().cast_signed()),
+        "{queue:?}"
+    );
+    queue
+}
+
+fn check_views(home: &Home, name: &str, reason: &str) {
+    wait_concern(home, "queue", name, reason);
+    for command in ["queue ls".to_owned(), format!("queue show {name}")] {
+        let shown = run(home, &command);
+        assert!(shown.contains(&format!("{name}: failing: the last ")), "{shown}");
+        assert!(shown.contains(reason), "{shown}");
+    }
+}
+
+fn refusals_are_counted_and_leave_no_trace(home: &Home) {
+    run(home, "fault set clerk --errors 100% --for 1h");
+    send(home, "orders", "tea");
+    home.wait_queue("orders", |queue| queue.refused_attempts >= 3);
+
+    let queue = check_age(home, "orders");
+    let failure = queue.last_failure.unwrap();
+    assert_eq!(failure.outcome, Outcome::Refused);
+    assert_eq!(
+        (queue.failures_in_row, queue.failed_attempts),
+        (queue.refused_attempts, 0)
+    );
+    check_views(home, "orders", &failure.text());
+
+    run(home, "fault rm clerk");
+    let queue = home.wait_queue("orders", |queue| (queue.done, queue.oldest_ms) == (1, None));
+    let done = messages(home, "orders", "done");
+    assert_eq!((queue.failures_in_row, queue.kept_done), (0, done.len() as u64));
+    assert_eq!(done[0].outcome, Some(Outcome::Succeeded));
+    wait_all_is_well(home);
+
+    // Spans are stored in order, so those of the refusals would be there before those of the success.
+    let processed = done[0].attempt_trace.unwrap().trace_id;
+    let traces = wait_for("the trace of the success", || {
+        let traces = home.api.fetch(&endpoints::TRACES).items;
+        let is_stored = traces
+            .iter()
+            .any(|trace| trace.trace_id == processed && trace.missing == 0);
+        if is_stored { Ok(traces) } else { Err(format!("{traces:?}")) }
+    });
+    assert!(
+        traces.iter().all(|trace| trace.missing == 0 && trace.errors == 0),
+        "{traces:?}"
+    );
+}
+
+fn message_that_waits_for_its_retry_keeps_its_age(home: &Home) {
+    send(home, "returns", "!");
+    home.wait_queue("returns", |queue| {
+        (queue.failures_in_row, queue.delayed) == (1, 1)
+    });
+
+    let queue = check_age(home, "returns");
+    assert_eq!((queue.failed_attempts, queue.refused_attempts), (1, 0));
+    assert_eq!(
+        messages(home, "returns", "ready")[0].outcome,
+        Some(Outcome::Retried)
+    );
+    check_views(home, "returns", "returned an error: no price");
+
+    run(home, "queue purge returns --yes");
+    wait_all_is_well(home);
+}
+
+#[test]
+fn queue_whose_deliveries_fail_or_are_refused_does_not_look_healthy() {
+    let home = Home::with(&[]).rules(RULES).start();
+    let install = Req::new(Method::PUT, "/api/v1/handlers/clerk");
+    home.api
+        .send(install.body("application/wasm", rejecting_consumer()))
+        .expect::<Value>();
+    home.wait_serving("clerk");
+
+    refusals_are_counted_and_leave_no_trace(&home);
+    message_that_waits_for_its_retry_keeps_its_age(&home);
+}
