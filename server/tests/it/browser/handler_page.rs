@@ -49,7 +49,7 @@ fn page_asks_again_for_a_new_canary_and_notices_a_deletion() {
         page.wait_for("[data-action='restart']").await;
 
         send(Req::to(&endpoints::DELETE_HANDLER.at("sum")));
-        page.wait_for("[data-face='gone']").await;
+        page.wait_for("[data-finding='gone']").await;
         page.wait_until(
             "no action",
             "!document.querySelector('[data-action=delete], .facts')",

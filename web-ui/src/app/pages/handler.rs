@@ -95,7 +95,7 @@ pub fn page(name: HandlerName) -> AnyView {
     let about = move || live.handler(&name, subtitle);
     let content = move || {
         if is_deleted.get() {
-            return deleted_face();
+            return async_state::gone("This handler was deleted. The page returns if it is deployed again.");
         }
         let shown = shown.clone();
         async_state::single(detail, read, move || body(detail, &shown))
@@ -104,18 +104,6 @@ pub fn page(name: HandlerName) -> AnyView {
         {badges::page_header(title, about, view! { <div class="buttons"><a class="btn small" href=traces>"Traces"</a>{control}{remove}</div> })}
         {upload}
         {content}
-    }
-    .into_any()
-}
-
-/// Replaces the page of a handler that was deleted while it was shown.
-fn deleted_face() -> AnyView {
-    view! {
-        <div class="face" data-face="gone" role="status">
-            <h2>"This handler was deleted"</h2>
-            <p class="soft">"Its traces and log lines stay. This page returns if it is deployed again."</p>
-            <p><a class="btn small" href=Route::Handlers.path()>"All handlers"</a></p>
-        </div>
     }
     .into_any()
 }

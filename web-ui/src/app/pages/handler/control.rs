@@ -98,15 +98,12 @@ fn withdrawal_button(
             }
         });
     };
-    let answer = move |Asked {
-                           question,
-                           text: confirmed,
-                       },
-                       error| {
+    let answer = move |asked: Asked, error| {
+        let question = asked.question;
         let (name, act) = (name.get_value(), act.clone());
         spawn_local(async move {
             match question_text(withdrawal, &name).await {
-                Ok(text) if text == confirmed => act(error),
+                Ok(text) if text == asked.text => act(error),
                 Ok(text) => ask(question, text),
                 Err(problem) => question.fail(api::problem_text(&problem)),
             }
