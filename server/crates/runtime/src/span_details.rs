@@ -51,6 +51,7 @@ struct Collected {
 struct Profiler {
     samples: Samples,
     first_at: Instant,
+    last_at: Instant,
 }
 
 /// Where the guest was seen last.
@@ -122,6 +123,10 @@ impl SpanDetails {
         Some(self.0.as_ref()?.lock().last_stack.as_ref()?.taken_at)
     }
 
+    fn last_sample_at(&self) -> Option<Instant> {
+        Some(self.0.as_ref()?.lock().profile.as_ref()?.last_at)
+    }
+
     /// Describes the last stack, for a call that was ended between two ticks or in a wait.
     pub(super) fn last_stack(&self) -> Option<String> {
         Some(self.0.as_ref()?.lock().last_stack.as_ref()?.describe())
@@ -173,12 +178,8 @@ fn add_sample(guest: &mut StoreState, backtrace: WasmBacktrace) {
     let clock = &guest.cpu_permit.clock;
     let is_late = clock.ticks_run() >= LATE_TICKS;
     // The calls of a shared instance have one clock.
-    let own_since = guest
-        .call
-        .details
-        .last_stack_at()
-        .filter(|_| guest.active_calls.running.is_some());
-    let time = clock.take().min(own_since.unwrap_or(guest.call.began).elapsed());
+    let own_since = guest.call.details.last_sample_at().unwrap_or(guest.call.began);
+    let time = clock.take().min(own_since.elapsed());
 
     let stack = LastStack::new(backtrace, guest, Activity::Running);
     let collected = Arc::clone(guest.call.details.0.get_or_insert_default());
@@ -277,7 +278,11 @@ impl Collected {
         }
 
         let count = samples.count();
-        self.profile = Some(Box::new(Profiler { samples, first_at }));
+        self.profile = Some(Box::new(Profiler {
+            samples,
+            first_at,
+            last_at: now,
+        }));
         self.last_stack = Some(stack);
         (count, first_at)
     }
