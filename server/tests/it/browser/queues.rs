@@ -133,7 +133,7 @@ pub(super) async fn delete_while_refused(page: &mut Page, home: &Home) {
         "--server",
         &home.url(),
     ];
-    crate::support::cleave(&fault).ok();
+    cleave(&fault).ok();
     let send = |text: &str| {
         // The delay keeps it from being leased during a question.
         let message = json!({"text": text, "delay_ms": if text == "refused" { 0 } else { 3_600_000 }});
