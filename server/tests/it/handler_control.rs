@@ -44,7 +44,7 @@ fn stopped_handler_serves_again_after_its_start() {
 fn stopped_handler_keeps_its_place_and_is_called_stopped() {
     let home = Home::shop().start();
     let run = |line: &str| cleave(&Vec::from_iter(line.split(' ').chain(["--server", &home.url()])));
-    let place = |name: &str| home.placement().handlers[&name.parse().unwrap()].clone();
+    let place = |name: &str| home.placement().handlers[name].clone();
     home.place(&json!({ "mode": "groups", "groups": [["payment"], ["ad", "checkout"]] }));
 
     let said = run("handler stop payment").ok().stdout;
