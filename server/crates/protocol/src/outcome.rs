@@ -9,6 +9,10 @@ use crate::span::{Span, SpanStatus, Value};
 
 /// Attribute of a span whose outcome does not follow from its status. Its value is the name of the outcome.
 pub const OUTCOME: &str = "cleave.outcome";
+/// Attribute of a callee's span with the start of the error that its function has returned.
+pub const RETURNED_ERROR: &str = "cleave.returned_error";
+/// Name of the internal span in which a caller waits between two attempts of a call.
+pub const RETRY_PAUSE: &str = "pause before retry";
 
 /// How a call, an attempt to deliver a message, or a request has ended. Later variants are more severe.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -100,6 +104,15 @@ impl Span {
             (SpanStatus::Ok, _) => Outcome::Succeeded,
             (_, None | Some(Outcome::Succeeded)) => self.outcome_of_status(),
             (_, Some(outcome)) => outcome,
+        }
+    }
+
+    /// Returns why the operation has not succeeded, if the span says so.
+    pub fn reason(&self) -> Option<String> {
+        match &self.status {
+            SpanStatus::Ok => None,
+            SpanStatus::Err => self.text_attribute(RETURNED_ERROR).map(ToString::to_string),
+            SpanStatus::Failed { code, message } => Some(format!("{code}: {message}")),
         }
     }
 

@@ -222,12 +222,17 @@ impl Span {
         self.attributes.iter().any(|(name, _)| name.as_ref() == UNSAMPLED)
     }
 
-    /// Sets the status and the outcome of a failed call, and keeps the stack of its error.
-    pub fn fail(&mut self, error: &CallError) {
+    /// Sets the status and the outcome of a failed call.
+    pub fn set_error(&mut self, error: &CallError) {
         self.status = error.into();
         if !self.is_external_call() || error.unsent {
             self.set_outcome(error.outcome());
         }
+    }
+
+    /// Sets the status and the outcome of a failed call, and keeps the stack of its error.
+    pub fn fail(&mut self, error: &CallError) {
+        self.set_error(error);
 
         let stack = error.stack().map(|stack| Value::Text(stack.into()));
         self.attributes

@@ -8,6 +8,7 @@ use cleave_call::policy::did_not_run;
 use cleave_call::telemetry::OpenSpan;
 use cleave_protocol::{CallError, ErrorCode, HandlerName};
 
+use super::held_span::HeldSpan;
 use super::open_call::OpenCall;
 use super::replica::{ChosenReplica, Target};
 use super::table::Route;
@@ -21,6 +22,8 @@ pub(super) struct History {
     pub(super) decision: Option<Arc<str>>,
     /// The id of their span, which the next one takes over. A replica that has refused the call has a span below it.
     pub(super) span_id: Option<cleave_protocol::SpanId>,
+    /// Takes the span if the call fails, because its policy may repeat it.
+    pub(super) held: Option<HeldSpan>,
 }
 
 /// One attempt to serve a call.

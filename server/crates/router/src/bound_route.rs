@@ -10,6 +10,7 @@ use arc_swap::ArcSwapOption;
 use cleave_call::dispatch::{Call, Dispatch, ReplyFuture, boxed_in_place};
 use cleave_protocol::{FunctionPath, HandlerName, SpanStatus};
 
+use super::held_span::HeldSpan;
 use super::open_call::OpenCall;
 use super::spans::SpanFields;
 use super::table::{Route, RouteTable};
@@ -67,7 +68,12 @@ impl BoundRoute {
 impl BoundRoute {
     /// Fast path: starts an unsampled call if the callee can accept it at once. Otherwise returns the call unchanged. A
     /// call that was accepted needs no retry, so no copy of it is kept.
-    pub(super) fn try_fast_path(&self, mut call: Call, route: Arc<Route>) -> Result<ReplyFuture<'_>, Call> {
+    pub(super) fn try_fast_path(
+        &self,
+        mut call: Call,
+        route: Arc<Route>,
+        held: Option<HeldSpan>,
+    ) -> Result<ReplyFuture<'_>, Call> {
         let Some(bound) = route.bound_dispatcher.as_ref().filter(|_| !call.trace.sampled) else {
             return Err(call);
         };
@@ -90,6 +96,7 @@ impl BoundRoute {
                 trace: &trace,
                 fault: None,
                 decision: None,
+                held: held.as_ref(),
             };
             let open = OpenCall {
                 router: &self.router,
@@ -129,7 +136,7 @@ impl Dispatch for BoundRoute {
             Some(route) if route.policy.is_some() => {
                 Ok(self.router.dispatch_with_policy(call, route, Some(self)))
             }
-            Some(route) => self.try_fast_path(call, route),
+            Some(route) => self.try_fast_path(call, route, None),
             None => Err(call),
         };
         match started {

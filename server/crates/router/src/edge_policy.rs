@@ -11,20 +11,23 @@ use cleave_call::policy::{
     Admission, EdgeState, FailedAttempt, NextStep, Refusal, did_not_run, with_retry_after,
 };
 use cleave_call::telemetry::OpenSpan;
+use cleave_protocol::outcome::RETRY_PAUSE;
 use cleave_protocol::policy::{ConstantResult, EdgePolicyRoute};
 use cleave_protocol::value::Reader;
 use cleave_protocol::{CallError, ErrorCode, HandlerName, SpanKind, http_call};
 
 use super::Router;
+use super::attempt::History;
 use super::bound_route::BoundRoute;
+use super::held_span::HeldSpan;
 use super::spans::{SpanFields, add_decision};
 use super::table::Route;
 
 /// Tells if a call has passed the policy of its edge.
 pub(super) enum PolicyStage {
     Pending,
-    /// With the decision for the span, if there was one.
-    Applied(Option<Arc<str>>),
+    /// With what the policy adds to the span.
+    Applied(History),
 }
 
 impl Router {
@@ -56,6 +59,7 @@ impl Router {
             let mut retries = 0;
             let mut last_error = None;
             loop {
+                let held = (edge.policy.retries > 0).then(HeldSpan::default);
                 let admitted = route.counters.policy_state().admit(&edge.policy, Instant::now);
                 let error = match admitted {
                     Err(refusal) => {
@@ -66,7 +70,7 @@ impl Router {
                     Ok(admission) => {
                         let has_usual_time = call.remaining() >= route.usual_time;
                         let outcome = self
-                            .send_attempt(&call, &route, bound_route, admission, retries)
+                            .send_attempt(&call, &route, bound_route, admission, retries, held.as_ref())
                             .await;
                         let error = outcome.as_ref().err();
                         let mut state = route.counters.policy_state();
@@ -96,13 +100,33 @@ impl Router {
                     successes,
                     rand::random(),
                 );
-                match step {
-                    NextStep::Retry(pause) => tokio::time::sleep(pause).await,
-                    step => return self.fall_back(call, edge, step, error).await,
+                let NextStep::Retry(pause) = step else {
+                    drop(held);
+                    return self.fall_back(call, edge, step, error).await;
+                };
+                if let Some(held) = held {
+                    held.record_as_retried();
                 }
+                self.pause_before_retry(&call, pause).await;
                 (retries, last_error) = (retries + 1, Some(error));
             }
         })
+    }
+
+    /// Waits within a span, so that a trace does not show the time as work of the caller.
+    fn pause_before_retry(&self, call: &Call, pause: Duration) -> impl Future<Output = ()> + use<> {
+        let name = RETRY_PAUSE.into();
+        let span = OpenSpan::begin(
+            &self.recorder,
+            &call.trace,
+            SpanKind::Internal,
+            &call.caller,
+            &name,
+        );
+        async move {
+            tokio::time::sleep(pause).await;
+            drop(span);
+        }
     }
 
     /// Passes a call to its fallback, if it has one, when no handler serves it.
@@ -136,6 +160,7 @@ impl Router {
         bound_route: Option<&'a BoundRoute>,
         admission: Admission,
         retries: u32,
+        held: Option<&HeldSpan>,
     ) -> ReplyFuture<'a> {
         let decision = match (admission, retries) {
             (Admission::Probe, _) => Some("probe of the breaker".into()),
@@ -144,12 +169,17 @@ impl Router {
         };
         let started = match bound_route {
             Some(bound_route) if decision.is_none() => {
-                bound_route.try_fast_path(call.clone(), Arc::clone(route))
+                bound_route.try_fast_path(call.clone(), Arc::clone(route), held.cloned())
             }
             _ => Err(call.clone()),
         };
         started.unwrap_or_else(|call| {
-            boxed_in_place(|| self.route(call, bound_route, PolicyStage::Applied(decision)))
+            let history = History {
+                decision,
+                held: held.cloned(),
+                ..History::default()
+            };
+            boxed_in_place(|| self.route(call, bound_route, PolicyStage::Applied(history)))
         })
     }
 
@@ -165,7 +195,11 @@ impl Router {
             (NextStep::Handler(handler), _) => {
                 call.handler = Some(handler.clone());
                 call.part = None;
-                return Box::pin(self.route(call, None, PolicyStage::Applied(decision)));
+                let history = History {
+                    decision,
+                    ..History::default()
+                };
+                return Box::pin(self.route(call, None, PolicyStage::Applied(history)));
             }
             (NextStep::Constant, Some(constant)) => {
                 let name = format!("fallback of {}", call.function).into();
@@ -215,16 +249,12 @@ impl Router {
     }
 
     fn record_refusal(&self, call: &Call, route: &Route, error: &CallError, decision: &str) {
-        let transport = route.count_unsent();
-        if !call.trace.sampled && !route.counters.keeps_span(true, Duration::ZERO) {
-            return;
-        }
         let decision = Arc::from(decision);
         let fields = SpanFields {
             decision: Some(&decision),
             ..SpanFields::from_call(call)
         };
-        self.record_standalone_span(fields, Some((route, transport)), Instant::now(), Err(error));
+        self.record_unsent(fields, route, Instant::now(), error);
     }
 }
 

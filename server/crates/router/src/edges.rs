@@ -110,6 +110,7 @@ pub struct CompletedCall {
 #[derive(Debug)]
 pub struct Edges {
     clock: Clock,
+    created_steady_ns: u64,
     counters: RwLock<FxHashMap<EdgeKey, Arc<EdgeCounters>>>,
     aggregate: Mutex<Aggregate>,
     routes: Mutex<ActiveRoutes>,
@@ -127,6 +128,7 @@ impl Edges {
     /// Creates empty counters.
     pub fn new(clock: Clock) -> Self {
         Self {
+            created_steady_ns: clock.steady_ns(),
             clock,
             counters: RwLock::default(),
             aggregate: Mutex::default(),
@@ -297,6 +299,12 @@ impl Edges {
 
     pub(crate) fn has_ended(&self, key: &EdgeKey) -> bool {
         self.routes.lock().has_ended(key)
+    }
+
+    /// Returns the time since which calls are counted, in ms since the Unix epoch.
+    pub fn counted_since_unix_ms(&self) -> u64 {
+        let age_ns = self.clock.steady_ns().saturating_sub(self.created_steady_ns);
+        self.clock.now_ms().saturating_sub(age_ns.div_ceil(1_000_000))
     }
 
     /// Returns the time of the last change of the placement, in ns since the Unix epoch.

@@ -120,7 +120,7 @@ impl Router {
         self.copies.spawn("copied call", async move {
             let outcome = dispatcher.dispatch(prepared).await;
             if let (Err(error), Some(span)) = (&outcome, &mut span) {
-                span.span_mut().status = error.into();
+                span.span_mut().set_error(error);
             }
         });
     }

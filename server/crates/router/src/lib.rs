@@ -23,6 +23,7 @@ mod edge_policy;
 pub mod edges;
 mod external;
 mod fault_injection;
+mod held_span;
 mod open_call;
 mod replica;
 mod spans;
@@ -144,17 +145,13 @@ impl Router {
         let resolved = self
             .cached_or_resolve(&call, bound_route)
             .map_err(|error| self.unrouted(&call, entered, error));
-        let (route, decision) = match (resolved, stage) {
+        let (route, history) = match (resolved, stage) {
             (Ok(route), PolicyStage::Pending) if route.policy.is_some() => {
                 return self.dispatch_with_policy(call, route, bound_route).await;
             }
             (Err(error), PolicyStage::Pending) => return self.fall_back_without_callee(call, error).await,
-            (route, PolicyStage::Pending) => (route?, None),
-            (route, PolicyStage::Applied(decision)) => (route?, decision),
-        };
-        let history = History {
-            decision,
-            ..History::default()
+            (route, PolicyStage::Pending) => (route?, History::default()),
+            (route, PolicyStage::Applied(history)) => (route?, history),
         };
         // Kept for the span, and for a retry.
         let retained = call.clone();
@@ -247,9 +244,13 @@ impl Router {
         if history.refused_by.1 != route.version {
             history.refused_by = (0, route.version);
         }
-        let (target, replica) = route.choose(call, history.refused_by.0).map_err(|error| {
-            route.count_unsent();
-            self.unrouted(call, entered, error)
+        let chosen = route.choose(call, history.refused_by.0);
+        let (target, replica) = chosen.inspect_err(|error| {
+            let fields = SpanFields {
+                held: history.held.as_ref(),
+                ..SpanFields::from_call(call)
+            };
+            self.record_unsent(fields, route, entered, error);
         })?;
         if let Some(probed) = replica.filter(|replica| replica.is_probe() && history.decision.is_none()) {
             history.decision = Some(format!("probe of {}", probed.node()).into());
@@ -362,6 +363,7 @@ impl Router {
         let span_fields = SpanFields {
             fault: attempt.fault.as_ref(),
             decision: attempt.history.decision.as_ref(),
+            held: attempt.history.held.as_ref(),
             ..SpanFields::from_call(call)
         };
         let counters = &attempt.route.counters;
@@ -393,8 +395,12 @@ impl Router {
                 if let Some(span) = span.take_if(|_| is_unsent_delivery(&call.caller, &error)) {
                     span.discard();
                 }
-                match &mut span {
-                    Some(span) => span.span_mut().status = (&error).into(),
+                match span {
+                    Some(mut span) => {
+                        // The span of the callee has the stack.
+                        span.span_mut().set_error(&error);
+                        span_fields.end(span);
+                    }
                     None if counters.keeps_span(true, latency) => {
                         self.record_standalone_span(span_fields, route_and_transport, entered, Err(&error));
                     }

@@ -16,6 +16,7 @@ use cleave_protocol::{
 };
 
 use super::bound_route::BoundRoute;
+use super::held_span::HeldSpan;
 use super::table::Route;
 use super::{Attempt, RECORDED_ARGS_BYTES_MAX, Router};
 
@@ -83,6 +84,7 @@ impl Router {
             trace,
             fault,
             decision,
+            held: _,
         } = span_fields;
         if outcome
             .as_ref()
@@ -114,6 +116,21 @@ impl Router {
             Err(error) => record.fail(error),
         }
         add_decision(&mut span, decision);
+        span_fields.end(span);
+    }
+
+    /// Counts a call on its edge that has failed before it was sent, and records its span.
+    pub(super) fn record_unsent(
+        &self,
+        fields: SpanFields<'_>,
+        route: &Route,
+        entered: Instant,
+        error: &CallError,
+    ) {
+        let transport = route.count_unsent();
+        if fields.trace.sampled || route.counters.keeps_span(true, Duration::ZERO) {
+            self.record_standalone_span(fields, Some((route, transport)), entered, Err(error));
+        }
     }
 }
 
@@ -143,6 +160,8 @@ pub(super) struct SpanFields<'a> {
     pub(super) fault: Option<&'a Arc<str>>,
     /// What a policy has decided about the call.
     pub(super) decision: Option<&'a Arc<str>>,
+    /// Takes the span, because a policy may repeat the call.
+    pub(super) held: Option<&'a HeldSpan>,
 }
 
 impl<'a> SpanFields<'a> {
@@ -153,6 +172,14 @@ impl<'a> SpanFields<'a> {
             trace: &call.trace,
             fault: None,
             decision: None,
+            held: None,
+        }
+    }
+
+    /// Ends the span of the call.
+    pub(super) fn end(self, span: OpenSpan) {
+        if let Some(held) = self.held {
+            held.hold(span);
         }
     }
 }

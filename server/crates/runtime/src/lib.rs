@@ -66,6 +66,7 @@ mod prewarm;
 mod program;
 mod reflect;
 mod request_body;
+mod returned_error;
 mod run_clock;
 mod scheduling;
 mod servable;

@@ -26,6 +26,7 @@ use super::line_recorder::SpanLogs;
 use super::long_wait::{FOR_CORE, FOR_INSTANCE, LongWait};
 use super::parts::Member;
 use super::pool::{Checkout, InstancePool};
+use super::returned_error;
 use super::shared;
 use super::span_details::SpanDetails;
 use super::store_state::{CallContext, CallName};
@@ -254,7 +255,9 @@ impl Runtime {
             call.trace = span.context();
         }
         let stats = Arc::clone(deployed.stats());
-        let outcome = match find_invocation(&deployed, bound, &call, span.as_mut()) {
+        let invocation = find_invocation(&deployed, bound, &call, span.as_mut());
+        let function = invocation.as_ref().ok().and_then(Invocation::function_index);
+        let outcome = match invocation {
             Ok(Invocation::Http(request)) => {
                 let exchange = HttpExchange {
                     deployed,
@@ -278,6 +281,9 @@ impl Runtime {
                 }
                 if let Some(span) = &mut span {
                     completed.record_in_span(span);
+                    if let Some(function) = function.filter(|_| completed.is_err()) {
+                        returned_error::describe(span, &deployed, function, &completed.finished.value);
+                    }
                 }
                 let (reply, logs) = completed.into_reply();
                 if let Some((span, logs)) = span.as_mut().zip(logs) {

@@ -55,11 +55,9 @@ fn rejected_message_is_printed_as_a_failure() {
 
     publish("hello");
     dev.wait_for_output(&format!("{server}/traces/"));
-    assert!(!dev.output().contains("the attempt failed"), "{}", dev.output());
+    assert!(!dev.output().contains("application: "), "{}", dev.output());
 
     publish("again");
-    let error = dev.wait_for_output("the attempt failed: ");
-    // The trace can arrive before the attempt is stored.
-    let expected = ["not yet", "the handler returned an error"];
-    assert!(expected.contains(&error.trim()), "{error}");
+    let error = dev.wait_for_output("application: ");
+    assert_eq!(error.trim(), "not yet");
 }

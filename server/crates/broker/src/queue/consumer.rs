@@ -10,6 +10,7 @@
 mod attempt;
 mod attempt_context;
 mod attempt_outcome;
+mod attempt_span;
 
 use std::collections::{HashMap, HashSet};
 use std::future::poll_fn;

@@ -14,6 +14,7 @@ use super::{Recorder, new_span_id};
 pub struct OpenSpan {
     span: Option<Box<Span>>,
     started_at: Instant,
+    is_stopped: bool,
     recorder: Arc<Recorder>,
     on_end: Option<Completion>,
 }
@@ -77,6 +78,7 @@ impl OpenSpan {
         Self {
             span: Some(Box::new(span)),
             started_at: began,
+            is_stopped: false,
             recorder: Arc::clone(recorder),
             on_end: None,
         }
@@ -151,6 +153,12 @@ impl OpenSpan {
         self.span_mut().attributes.push((FAULT_NS.into(), delay));
     }
 
+    /// Ends the duration now, for a span that stays open until its outcome is known.
+    pub fn stop_clock(&mut self) {
+        self.span_mut().duration_ns = self.started_at.elapsed().as_nanos() as u64;
+        self.is_stopped = true;
+    }
+
     /// Drops the span without recording it.
     pub fn discard(mut self) {
         self.span = None;
@@ -160,7 +168,9 @@ impl OpenSpan {
 impl Drop for OpenSpan {
     fn drop(&mut self) {
         if let Some(mut span) = self.span.take() {
-            span.duration_ns = self.started_at.elapsed().as_nanos() as u64;
+            if !self.is_stopped {
+                span.duration_ns = self.started_at.elapsed().as_nanos() as u64;
+            }
             if let Some(complete) = self.on_end.take() {
                 complete(&mut span, &self.recorder);
             }

@@ -11,16 +11,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::Call;
-use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan, fields, new_span_id, new_trace_id};
+use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan, new_span_id, new_trace_id};
 use cleave_protocol::api::queues::{DeliveryFailure, LastError};
 use cleave_protocol::format::plural;
-use cleave_protocol::span::{Link, Value};
-use cleave_protocol::{ErrorCode, HandlerName, SpanKind, SpanStatus, TraceContext, Transport};
-use cleave_queue_engines::{CommitOutcome, Error, Fence, Lease, Settled, Settlement};
+use cleave_protocol::span::Link;
+use cleave_protocol::{ErrorCode, SpanStatus, TraceContext};
+use cleave_queue_engines::{CommitOutcome, Error, Fence, Settled, Settlement};
 
 use super::STORE_FAILED_PAUSE;
 use super::attempt_context::AttemptContext;
 use super::attempt_outcome::AttemptOutcome;
+use super::attempt_span::{begin_span, end_span};
 use crate::queue::LeasedMessage;
 use crate::queue::sender::{SENDER, Sender};
 use crate::transactions::Effects;
@@ -45,6 +46,8 @@ pub(in crate::queue) struct Attempt {
     outcome: AttemptOutcome,
     /// What the handler has written and sent, until it is stored or discarded. `None` if there is nothing.
     effects: Option<Arc<Effects>>,
+    /// Its span, until the message is settled.
+    span: Option<OpenSpan>,
     /// Duration of the call.
     pub ran: Duration,
     /// Trace of the attempt, if it was recorded.
@@ -74,8 +77,10 @@ impl Attempt {
             }
             _ => started_at.elapsed() > ALWAYS_SLOW && context.problem_budget.admits_slow(),
         };
-        if is_recorded {
-            end_span(begin_span(&context, &lease, &trace, started_at), &outcome);
+        let mut span = is_recorded.then(|| begin_span(&context, &lease, &trace, started_at));
+        // Nothing can undo this success, so its span need not wait for a slow engine.
+        if let Some(span) = span.take_if(|_| matches!(outcome, AttemptOutcome::Done) && effects.is_none()) {
+            end_span(span, &outcome, None);
         }
         Self {
             fence: Fence {
@@ -91,6 +96,7 @@ impl Attempt {
             lease,
             outcome,
             effects,
+            span,
         }
     }
 
@@ -154,6 +160,9 @@ impl Attempt {
         while matches!(settled, Err(Error::Failed { .. })) && begun.elapsed() < self.settling_time() {
             tokio::time::sleep(STORE_FAILED_PAUSE).await;
             settled = self.try_settle().await;
+        }
+        if let Some(span) = self.span.take() {
+            end_span(span, &self.outcome, settled.as_ref().ok().copied().flatten());
         }
         if !matches!(
             self.outcome,
@@ -244,60 +253,6 @@ impl Attempt {
             .settle(queue, &self.lease, self.fence.trace, settlement, self.ran)
             .await?;
         Ok(Some(settled))
-    }
-}
-
-fn begin_span(context: &AttemptContext, lease: &Lease, trace: &TraceContext, began: Instant) -> OpenSpan {
-    let recorder = &context.config.recorder;
-    let handler = HandlerName::queue();
-    let mut open = OpenSpan::begin_at(
-        recorder,
-        trace,
-        SpanKind::Consumer,
-        &handler,
-        &context.span_name,
-        began,
-    );
-    open.make_root(trace);
-    let span = open.span_mut();
-    span.transport = Some(Transport::Queue);
-    span.peer = match lease.function {
-        Some(_) => lease.handler.clone(),
-        None => context.handler.clone(),
-    };
-    span.link = lease.trace.map(|trace| Link {
-        trace_id: trace.trace_id,
-        span_id: trace.span_id,
-    });
-    let id = Value::Text(lease.id.to_string().into());
-    let attempt = Value::Int(i64::from(lease.attempt));
-    let queue = Value::Text(context.queue.as_str().into());
-    span.attributes.extend([
-        (fields::MESSAGING_DESTINATION_NAME.into(), queue),
-        (fields::MESSAGING_MESSAGE_ID.into(), id),
-        (fields::MESSAGE_ATTEMPT.into(), attempt),
-    ]);
-    open
-}
-
-fn end_span(mut span: OpenSpan, outcome: &AttemptOutcome) {
-    match outcome {
-        // A conflict is known only after the end of the span.
-        AttemptOutcome::Done | AttemptOutcome::Conflict(..) => {}
-        AttemptOutcome::Unavailable(error) => span.span_mut().fail(error),
-        AttemptOutcome::Failed(_, status) => span.span_mut().status = status.clone(),
-        AttemptOutcome::LeaseLost => {
-            span.span_mut().status = SpanStatus::Failed {
-                code: ErrorCode::Cancelled,
-                message: "the lease was lost".into(),
-            };
-        }
-        AttemptOutcome::Interrupted => {
-            span.span_mut().status = SpanStatus::Failed {
-                code: ErrorCode::Cancelled,
-                message: "the node is stopping".into(),
-            };
-        }
     }
 }
 

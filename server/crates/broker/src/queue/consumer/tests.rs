@@ -229,14 +229,15 @@ async fn failed_attempts_are_retried_until_tries_run_out() {
         (dead.attempt, error.code.as_str(), error.message.as_str()),
         (3, "trapped", "on purpose")
     );
-    assert_eq!(harness.next_span().await.status, SpanStatus::Err);
-    assert!(matches!(
-        harness.next_span().await.status,
-        SpanStatus::Failed {
-            code: ErrorCode::Unreachable,
-            ..
-        }
-    ));
+    for (outcome, reason) in [
+        (cleave_protocol::Outcome::Retried, "application: "),
+        (cleave_protocol::Outcome::Retried, "unreachable: on purpose"),
+        (cleave_protocol::Outcome::Dead, "trapped: on purpose"),
+    ] {
+        let span = harness.next_span().await;
+        assert_eq!(span.outcome(), outcome);
+        assert!(span.reason().unwrap().starts_with(reason), "{span:?}");
+    }
     // The last attempt is counted just after its message is dead.
     eventually(async || harness.queues().list().await.unwrap()[0].failed_attempts == 3).await;
 }
