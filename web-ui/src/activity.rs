@@ -220,6 +220,8 @@ mod tests {
             duration_ns,
             spans: 1,
             errors,
+            outcome: cleave_protocol::Outcome::Succeeded,
+            call_outcome: cleave_protocol::Outcome::Succeeded,
             has_returned_error: false,
             nodes: 1,
             handlers: Vec::new(),

@@ -161,6 +161,12 @@ pub fn describe_side(side: &DiffSide) -> String {
     if side.failed > 0 {
         text.push_str(&format!(", {} failed", side.failed));
     }
+    if side.left_out > 0 {
+        text.push_str(&format!(
+            "; {} more left out as unsampled, incomplete or too large, of which {} failed",
+            side.left_out, side.left_out_failed
+        ));
+    }
     text
 }
 
@@ -234,6 +240,8 @@ mod tests {
             spans: 1_470,
             is_cut: true,
             failed: 0,
+            left_out: 0,
+            left_out_failed: 0,
             median_ns: 1_000,
             placements: vec!["apart".to_owned()],
         };

@@ -53,7 +53,7 @@ enum Kind {
 
 const STATUSES: Kind = Kind::Keywords(&["ok", "err", "error"]);
 
-const FIELDS: [(&str, Kind, &str); 22] = [
+const FIELDS: [(&str, Kind, &str); 23] = [
     ("handler", Kind::Handler, "handler that ran it"),
     ("status", STATUSES, "outcome"),
     ("duration", Kind::Duration, "how long it took"),
@@ -89,6 +89,7 @@ const FIELDS: [(&str, Kind, &str); 22] = [
     ("root.duration", Kind::Duration, "of the root"),
     ("root.status", STATUSES, "outcome of the root span"),
     ("trace.duration", Kind::Duration, "of the whole trace"),
+    ("trace.id", Kind::Text, "the id; a pattern finds its start"),
     ("trace.spans", Kind::Number, "how many"),
     ("trace.errors", Kind::Number, "how many failed"),
     (".", Kind::Text, "an attribute: .http.response.status_code"),

@@ -2,7 +2,9 @@
 //!
 //! Every prediction names its basis. Sorting is stable. Not here: the measurement of the costs, which the server does.
 
-use cleave_protocol::api::edge_costs::{CostSample, EdgeCost, EdgeCosts, EstimateSource, TransportCost};
+use cleave_protocol::api::edge_costs::{
+    CostSample, EdgeCost, EdgeCosts, EstimateSource, FailedTraces, TransportCost,
+};
 use cleave_protocol::{CallerStages, HandlerName, Transport};
 
 use crate::format;
@@ -260,6 +262,20 @@ pub fn prediction_basis(cost: &TransportCost) -> String {
     }
 }
 
+/// Describes the failures of an edge, if it has any: its failed calls since the start, or the traces of a chosen period.
+pub fn failures(edge: &EdgeCost) -> Option<String> {
+    match edge.period_failures {
+        None => (edge.errors > 0).then(|| format!("{} failed", format::count(edge.errors))),
+        Some(found) => (found.traces > 0).then(|| failed_traces(found)),
+    }
+}
+
+/// Describes the result of a search for failures: `2 failed traces`.
+pub fn failed_traces(found: FailedTraces) -> String {
+    let traces = format::plural(found.traces.into(), "failed trace", "failed traces");
+    if found.is_cut { format!("≥ {traces}") } else { traces }
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
     use cleave_protocol::api::edge_costs::CostSample;
@@ -285,6 +301,7 @@ pub(crate) mod tests {
             calls: 100,
             errors: 0,
             rate_per_s: overhead_ns as f64,
+            period_failures: None,
             period_rate_per_s: None,
             call_bytes: 10,
             reply_bytes: 20,
@@ -317,6 +334,7 @@ pub(crate) mod tests {
     pub(crate) fn costs(edges: Vec<EdgeCost>) -> EdgeCosts {
         EdgeCosts {
             now_unix_ms: 0,
+            counted_since_unix_ms: 0,
             requests: 50,
             calls: 200,
             edges,

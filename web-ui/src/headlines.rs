@@ -6,30 +6,12 @@ use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::handlers::{Handler, HandlerState};
 use cleave_protocol::api::nodes::{Node, NodeState};
 use cleave_protocol::api::placement::{Mode, PlacementStatus};
-use cleave_protocol::api::traces::TraceSummary;
 use cleave_protocol::{HandlerName, Transport};
 
 use crate::format;
 
 /// Title of pages that have no handlers to show.
 pub const NO_HANDLERS: &str = "No handlers installed";
-
-/// Returns the title of a trace: `POST /cart/checkout, 9.42 ms`, or that it failed.
-pub fn trace_title(summary: &TraceSummary) -> String {
-    let duration = format::duration(summary.duration_ns);
-    if let Some(status) = summary.http_status.filter(|status| *status >= 400) {
-        return format!("{} returned {status} after {duration}", summary.name);
-    }
-    match (&summary.error, summary.errors) {
-        (Some(_), _) => format!("{} failed after {duration}", summary.name),
-        (None, 0) => format!("{}, {duration}", summary.name),
-        (None, errors) => format!(
-            "{}, {duration}, {} failed",
-            summary.name,
-            format::plural(u64::from(errors), "step", "steps")
-        ),
-    }
-}
 
 /// Describes the requests from outside that have not succeeded, if there are any.
 pub fn failing_requests(all_per_s: f64, failed_per_s: f64, refused_per_s: f64) -> Option<String> {
@@ -268,8 +250,8 @@ pub fn sentence_case(text: &str) -> String {
 pub(crate) mod tests {
     use super::*;
 
+    use cleave_protocol::InterfaceName;
     use cleave_protocol::api::handlers::{HandlerStats, MissingImport};
-    use cleave_protocol::{InterfaceName, TraceId};
 
     pub(crate) fn handler(name: &str, state: HandlerState) -> Handler {
         Handler {
@@ -327,46 +309,6 @@ pub(crate) mod tests {
             policy_status: None,
             policy_actions: Vec::new(),
         }
-    }
-
-    fn summary(errors: u32, error: Option<&str>) -> TraceSummary {
-        TraceSummary {
-            trace_id: TraceId(1),
-            name: "POST /cart/checkout".to_owned(),
-            handler: HandlerName::parse("frontend").unwrap(),
-            start_unix_ns: 0,
-            duration_ns: 9_420_000,
-            spans: 10,
-            errors,
-            has_returned_error: false,
-            nodes: 8,
-            handlers: Vec::new(),
-            placement: "apart".to_owned(),
-            http_status: None,
-            error: error.map(str::to_owned),
-            missing: 0,
-        }
-    }
-
-    #[test]
-    fn trace_title_shows_outcome() {
-        assert_eq!(trace_title(&summary(0, None)), "POST /cart/checkout, 9.42 ms");
-        assert_eq!(
-            trace_title(&summary(2, None)),
-            "POST /cart/checkout, 9.42 ms, 2 steps failed"
-        );
-        assert_eq!(
-            trace_title(&summary(1, Some("x"))),
-            "POST /cart/checkout failed after 9.42 ms"
-        );
-        let bad_gateway = TraceSummary {
-            http_status: Some(502),
-            ..summary(1, Some("x"))
-        };
-        assert_eq!(
-            trace_title(&bad_gateway),
-            "POST /cart/checkout returned 502 after 9.42 ms"
-        );
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! `TypedSearch`: the meaning of a text in the search field of the traces page.
 //!
 //! A trace id opens the trace, also within a `traceparent` header. Words without operators are searched in names, error
-//! messages and log lines. An edge finds its calls. Everything else is a query.
+//! messages and log lines, and hexadecimal digits also at the start of ids. An edge finds its calls. Everything else is a query.
 
 use cleave_protocol::{EdgePattern, TraceId};
 
@@ -9,6 +9,8 @@ use crate::filters::quoted;
 
 /// Characters that only queries contain.
 const OPERATORS: [char; 12] = ['{', '}', '(', ')', '=', '<', '>', '!', '&', '|', '"', '`'];
+/// Fewer digits would be the start of many ids.
+const ID_DIGITS_MIN: usize = 4;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TypedSearch {
@@ -32,9 +34,12 @@ impl TypedSearch {
         if text.is_empty() || text.contains(OPERATORS) {
             return Self::Query(text.to_owned());
         }
+        // A word such as `dead` or `4711` can be either.
+        let may_be_id = text.len() >= ID_DIGITS_MIN && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let id = if may_be_id { format!("trace.id =~ \"{text}*\" || ") } else { String::new() };
         let text = quoted(text);
         Self::Query(format!(
-            "{{ name =~ {text} || message =~ {text} || log =~ {text} }}"
+            "{{ {id}name =~ {text} || message =~ {text} || log =~ {text} }}"
         ))
     }
 }
@@ -78,6 +83,7 @@ mod tests {
             query(r"C:\data"),
             r#"{ name =~ "C:\\data" || message =~ "C:\\data" || log =~ "C:\\data" }"#
         );
+        assert!(query("4bf92f").starts_with(r#"{ trace.id =~ "4bf92f*" || name =~ "4bf92f" "#));
         assert_eq!(query("frontend → cart"), r#"{ edge = "frontend -> cart" }"#);
         for text in ["", "{ }", "duration > 5ms", "handler = cart"] {
             assert_eq!(query(text), text);

@@ -8,6 +8,7 @@ pub mod search;
 pub mod sequence;
 pub mod ticks;
 pub mod time_shares;
+pub mod titles;
 
 pub use cleave_protocol::format::short_name;
 

@@ -83,6 +83,7 @@ pub(crate) fn analyse(traces: Vec<Vec<Span>>) -> TracedStatements {
                 start_unix_ns: index * span.duration_ns,
                 ..span
             },
+            outcome: cleave_protocol::Outcome::Succeeded,
             depth: 1,
             offset_ns: 0,
             moved_ns: None,

@@ -366,13 +366,12 @@ fn table(traces: &[TraceSummary]) -> String {
         .right("HTTP", |trace| or_dash(trace.http_status))
         .right("DURATION", |trace| duration(trace.duration_ns))
         .right("SPANS", |trace| trace.spans)
-        .right("FAILED", |trace| {
-            failed_cell(trace.errors, trace.has_returned_error)
-        })
+        .left("OUTCOME", |trace| or_dash(trace.describe_outcome()))
+        .right("FAILED", |trace| trace.errors)
         .right("NODES", |trace| trace.nodes)
         .left("PLACEMENT", |trace| &trace.placement)
         .left("HANDLERS", |trace| list(&trace.handlers))
-        .optional(&["HANDLERS", "PLACEMENT", "NODES", "SPANS", "TIME"])
+        .optional(&["HANDLERS", "PLACEMENT", "NODES", "SPANS", "FAILED", "TIME"])
         .render_list()
 }
 
@@ -382,31 +381,18 @@ fn name_cell(trace: &TraceSummary) -> String {
     format!("{mark}{}", trace.name)
 }
 
-/// Returns the number of failed spans, and `err` as in the tree if a function returned an error.
-fn failed_cell(errors: u32, has_returned_error: bool) -> String {
-    match (errors, has_returned_error) {
-        (_, false) => errors.to_string(),
-        (0, true) => "err".to_owned(),
-        (_, true) => format!("{errors}+err"),
-    }
-}
-
 fn start(trace: &TraceSummary) -> String {
     time((trace.start_unix_ns / 1_000_000).cast_signed())
 }
 
 fn line(trace: &TraceSummary) -> String {
-    let failed = match (&trace.error, trace.errors) {
-        (Some(error), _) => format!("  failed: {}", super::output::log_text(error)),
-        (None, 0) => String::new(),
-        (None, errors) => format!("  {errors} failed"),
-    };
-    let err = if trace.has_returned_error { "  err" } else { "" };
+    let outcome = super::output::prefixed("  ", trace.describe_outcome());
+    let reason = super::output::prefixed(": ", trace.error.as_deref().map(super::output::log_text));
     let duration_text = duration(trace.duration_ns);
     let spans = trace.spans;
     let nodes = trace.nodes;
     format!(
-        "{}  {}  {:>3}  {duration_text:>8}  {spans:>4} {:<5}  {nodes:>2} {:<5}  {}{err}{failed}\n",
+        "{}  {}  {:>3}  {duration_text:>8}  {spans:>4} {:<5}  {nodes:>2} {:<5}  {}{outcome}{reason}\n",
         trace.trace_id,
         start(trace),
         or_dash(trace.http_status),
@@ -414,16 +400,4 @@ fn line(trace: &TraceSummary) -> String {
         noun(nodes.into(), "node", "nodes"),
         escape(&trace.name)
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::failed_cell;
-
-    #[test]
-    fn failed_column_shows_returned_errors() {
-        assert_eq!(failed_cell(0, false), "0");
-        assert_eq!(failed_cell(0, true), "err");
-        assert_eq!(failed_cell(2, true), "2+err");
-    }
 }

@@ -5,8 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use cleave_protocol::SpanId;
 use cleave_protocol::api::rows::{CriticalSegment, Rows, TraceRow};
+use cleave_protocol::readable::readable;
+use cleave_protocol::{Outcome, SpanId};
+
+use super::titles::mark;
 
 /// Number of rows per block.
 pub const BLOCK_ROWS: u64 = 100;
@@ -61,6 +64,23 @@ impl<'a> RowRef<'a> {
         !self.row.key.repeats && (self.row.key.span == span || self.row.server == Some(span))
     }
 
+    /// Returns the outcome of the call or, if it has stored a message, that of the last attempt to deliver it.
+    pub fn outcome(self) -> Outcome {
+        match self.row.later {
+            Some(later) if self.row.outcome.is_success() => later.outcome,
+            _ => self.row.outcome,
+        }
+    }
+
+    /// Returns the outcome with its reason, unless it is a success.
+    pub fn outcome_text(self) -> Option<String> {
+        let outcome = mark(self.outcome())?;
+        Some(match &self.row.reason {
+            Some(reason) => format!("{outcome}: {}", readable(reason)),
+            None => outcome.to_owned(),
+        })
+    }
+
     /// Returns the text of the tooltip.
     pub fn description(self) -> String {
         use crate::format::{count, duration, plural, queue_delay};
@@ -83,14 +103,13 @@ impl<'a> RowRef<'a> {
                         parts.push(format!("{} outside the callee", duration(outside)));
                     }
                 }
-                if row.failed {
-                    parts.push("failed".to_owned());
-                }
+                parts.extend(self.outcome_text());
             }
         }
         parts.push(format!("starts at {}", duration(row.outer.0)));
         if let Some(later) = row.later {
-            parts.push(format!("handled {}", queue_delay(later.wait_ns)));
+            let what = if later.outcome.is_success() { "handled" } else { "last attempt" };
+            parts.push(format!("{what} {}", queue_delay(later.wait_ns)));
         }
         if let Some(ns) = row.moved_ns {
             parts.push(format!("moved by {} for clock skew", crate::format::signed(ns)));
@@ -228,6 +247,8 @@ pub(super) mod tests {
             inner: None,
             moved_ns: None,
             bar: RowBar::Solid,
+            outcome: Outcome::Succeeded,
+            reason: None,
             failed: false,
             orphan: false,
             repeats: None,

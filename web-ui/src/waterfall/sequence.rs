@@ -3,7 +3,7 @@
 //! Each handler has one lifeline. They are sorted by their first call and grouped by node. The number of calls is limited, and the diagram tells
 //! how many are omitted. Replies are drawn at the time when they arrive.
 
-use cleave_protocol::SpanId;
+use cleave_protocol::Outcome;
 
 use super::row_cache::RowRef;
 
@@ -32,8 +32,7 @@ pub struct Message {
     pub is_between_nodes: bool,
     /// True if the call goes through a queue and has no reply.
     pub queued: bool,
-    /// True if the call failed.
-    pub failed: bool,
+    pub outcome: Outcome,
     /// Index of the row.
     pub row: u64,
     /// Time, in ns after the start of the trace.
@@ -48,13 +47,8 @@ pub struct Sequence {
     pub messages: Vec<Message>,
 }
 
-/// Builds the diagram from rows in tree order, with at most `calls_max` calls. `consumer_node` returns the node that ran a
-/// queued call, whose span is in another trace.
-pub fn sequence<'a>(
-    rows: impl Iterator<Item = (u64, RowRef<'a>)>,
-    consumer_node: impl Fn(SpanId) -> Option<String>,
-    calls_max: usize,
-) -> Sequence {
+/// Builds the diagram from rows in tree order, with at most `calls_max` calls.
+pub fn sequence<'a>(rows: impl Iterator<Item = (u64, RowRef<'a>)>, calls_max: usize) -> Sequence {
     let mut lifelines: Vec<Lifeline> = Vec::new();
     let mut messages: Vec<Message> = Vec::new();
     // Lifeline and node of the current call at each depth.
@@ -63,10 +57,7 @@ pub fn sequence<'a>(
     for (place, row_ref) in rows {
         let depth = row_ref.row.depth as usize;
         let queued = row_ref.row.bar == cleave_protocol::api::rows::RowBar::Queued;
-        let elsewhere = queued
-            .then(|| consumer_node(row_ref.row.server.unwrap_or(row_ref.row.key.span)))
-            .flatten();
-        let node = elsewhere.unwrap_or_else(|| row_ref.node().to_owned());
+        let node = row_ref.node().to_owned();
         let to = lifeline(&mut lifelines, row_ref.handler(), &node);
         levels.truncate(depth);
         let from = levels.last().cloned();
@@ -90,7 +81,7 @@ pub fn sequence<'a>(
             // A database or a server has no node.
             is_between_nodes: from_node != node && !node.is_empty(),
             queued,
-            failed: row_ref.row.failed,
+            outcome: row_ref.outcome(),
             row: place,
             at: row_ref.row.outer.0,
         };
@@ -124,7 +115,12 @@ fn lifeline(lifelines: &mut Vec<Lifeline>, handler: &str, node: &str) -> usize {
         lifelines.len() - 1
     });
     let nodes = &mut lifelines[index].nodes;
-    if !nodes.iter().any(|known| known == node) {
+    // A call that has not run has no node.
+    if nodes
+        .iter()
+        .all(|known| known != node && (known.is_empty() || !node.is_empty()))
+    {
+        nodes.retain(|known| !known.is_empty());
         nodes.push(node.to_owned());
     }
     index
@@ -199,7 +195,7 @@ mod tests {
             head: None,
         };
         cache.insert(0, response);
-        sequence(cache.all(), |_| None, calls_max)
+        sequence(cache.all(), calls_max)
     }
 
     const SHOP: [(&str, &str, u32, u64, u64); 4] = [
@@ -240,7 +236,7 @@ mod tests {
 
     #[test]
     fn a_queued_call_is_on_the_node_that_ran_it_and_handlers_have_one_lifeline() {
-        let words = ["call", "checkout", "email", "b", "home"].map(str::to_owned);
+        let words = ["call", "checkout", "email", "b", "home", "worker"].map(str::to_owned);
         let made = |id: u64, handler: u32, node: u32, depth: u32| TraceRow {
             handler,
             node,
@@ -249,7 +245,7 @@ mod tests {
         };
         let queued = TraceRow {
             bar: cleave_protocol::api::rows::RowBar::Queued,
-            ..made(2, 2, 3, 1)
+            ..made(2, 2, 5, 1)
         };
         let mut cache = RowCache::default();
         cache.insert(
@@ -264,8 +260,7 @@ mod tests {
                 head: None,
             },
         );
-        let consumer = |span: SpanId| (span == SpanId(2)).then(|| "worker".to_owned());
-        let drawn = sequence(cache.all(), consumer, 60);
+        let drawn = sequence(cache.all(), 60);
         let lines: Vec<(&str, String)> = drawn
             .lifelines
             .iter()

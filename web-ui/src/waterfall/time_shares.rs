@@ -1,6 +1,6 @@
 //! Where the time of a trace went: the largest shares of its critical path, in words.
 
-use cleave_protocol::api::rows::PathShare;
+use cleave_protocol::api::rows::{Activity, PathShare};
 
 use crate::format;
 
@@ -24,17 +24,19 @@ pub fn describe(handlers: &[PathShare], travel_ns: u64) -> Vec<String> {
 }
 
 fn activity(share: &PathShare) -> String {
-    match share.handler.as_str() {
+    let name = share.handler.as_str();
+    match share.activity {
         // This is the time to store the message, not the waiting time in the queue.
-        "queue" => "sending to a queue".to_owned(),
-        "state" => "reading and writing state".to_owned(),
-        name if share.wait_ns * 20 > share.ns => {
-            format!(
-                "in {name} ({} of it waiting for an instance)",
-                format::duration(share.wait_ns)
-            )
+        Activity::Sending => "sending to a queue".to_owned(),
+        Activity::Delivering => "delivering the message".to_owned(),
+        Activity::Pausing => "pausing before retries".to_owned(),
+        Activity::Unanswered => format!("in failed calls to {name}"),
+        Activity::Work if name == "state" => "reading and writing state".to_owned(),
+        Activity::Work if share.wait_ns * 20 > share.ns => {
+            let wait = format::duration(share.wait_ns);
+            format!("in {name} ({wait} of it waiting for an instance)")
         }
-        name => format!("in {name}"),
+        Activity::Work => format!("in {name}"),
     }
 }
 
@@ -45,6 +47,7 @@ mod tests {
     fn share(handler: &str, ns: u64, wait_ns: u64) -> PathShare {
         PathShare {
             handler: handler.to_owned(),
+            activity: if handler == "queue" { Activity::Sending } else { Activity::Work },
             ns,
             wait_ns,
         }

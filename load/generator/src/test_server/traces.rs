@@ -37,6 +37,7 @@ pub fn call(caller: &str, callee: &str, transport: Transport, overhead_ns: u64) 
     };
     SpanRow {
         span,
+        outcome: cleave_protocol::Outcome::Succeeded,
         depth: 1,
         offset_ns: 0,
         moved_ns: None,
@@ -58,6 +59,8 @@ pub fn trace(calls: Vec<SpanRow>) -> TraceDetail {
             duration_ns: calls.iter().map(|row| row.self_ns).sum(),
             spans: calls.len() as u32 + 1,
             errors: 0,
+            outcome: cleave_protocol::Outcome::Succeeded,
+            call_outcome: cleave_protocol::Outcome::Succeeded,
             has_returned_error: false,
             nodes: 1,
             handlers: Vec::new(),

@@ -20,6 +20,7 @@ mod insert;
 pub(super) mod links;
 mod migrate_v1;
 pub(super) mod missing_spans;
+mod outcome;
 mod pending_blocks;
 pub(super) mod read;
 pub(super) mod retention;
@@ -52,7 +53,7 @@ use confirmed_time::ConfirmedTime;
 use pending_blocks::PendingBlocks;
 pub(super) use strings::{StringTable, side_string};
 
-pub(super) const MIGRATIONS: [Migration; 6] = [
+pub(super) const MIGRATIONS: [Migration; 7] = [
     Migration {
         version: 2_026_112_201,
         sql: include_str!("../../../../migrations/traces/2026112201_create_spans.sql"),
@@ -76,6 +77,10 @@ pub(super) const MIGRATIONS: [Migration; 6] = [
     Migration {
         version: 2_026_122_602,
         sql: include_str!("../../../../migrations/traces/2026122602_mark_foreign_traces.sql"),
+    },
+    Migration {
+        version: 2_027_010_901,
+        sql: include_str!("../../../../migrations/traces/2027010901_add_outcomes.sql"),
     },
 ];
 

@@ -9,6 +9,7 @@ mod golden;
 mod heatmap;
 mod list;
 mod log_records;
+mod outcomes;
 mod request_samples;
 mod retention;
 mod scan;

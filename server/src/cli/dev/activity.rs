@@ -1,10 +1,9 @@
 //! `Activity`: prints the log lines of a project's handlers and their traces as they arrive.
 
-use cleave_call::telemetry::fields;
 use cleave_common::text::escape;
+use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::traces::TraceSummary;
-use cleave_protocol::{HandlerName, Span, SpanKind, SpanStatus, TraceId};
 
 use crate::cli::client::Client;
 use crate::cli::error::{Error, failed};
@@ -60,8 +59,7 @@ impl Activity<'_> {
                 .collect();
             let mut text = String::new();
             for trace in &own[own.len().saturating_sub(TRACES_MAX)..] {
-                let rejection = self.rejection(trace).await;
-                text.push_str(&self.line(trace, rejection.as_deref()));
+                text.push_str(&self.line(trace));
                 text.push_str(&self.stack_traces(trace).await);
             }
             if !text.is_empty() {
@@ -85,51 +83,15 @@ impl Activity<'_> {
         lines.map(|line| format!("    {line}\n")).collect()
     }
 
-    /// Returns the error with which a consumer has rejected the message of a trace. The summary lacks it, because a
-    /// function that returns an error is not a failed call.
-    async fn rejection(&self, trace: &TraceSummary) -> Option<String> {
-        if trace.handler != HandlerName::queue() || trace.error.is_some() {
-            return None;
-        }
-        let endpoint = endpoints::TRACE.at(trace.trace_id);
-        let detail = self.client.fetch(&endpoint).await.ok()?;
-        let attempt = detail
-            .spans
-            .iter()
-            .map(|row| &row.span)
-            .find(|span| span.kind == SpanKind::Consumer && span.status == SpanStatus::Err)?;
-        let error = self.stored_error(attempt, trace.trace_id).await;
-        let error = error.as_deref().unwrap_or("the handler returned an error");
-        Some(format!("the attempt failed: {error}"))
-    }
-
-    /// Returns the error of an attempt. Only its message has the text, and a later attempt can have removed that.
-    async fn stored_error(&self, attempt: &Span, trace_id: TraceId) -> Option<String> {
-        let queue = attempt.text_attribute(fields::MESSAGING_DESTINATION_NAME)?;
-        let id = attempt.text_attribute(fields::MESSAGING_MESSAGE_ID)?;
-        let endpoint = endpoints::MESSAGE.at(queue).at(id);
-        let detail = self.client.fetch(&endpoint).await.ok()?;
-        detail
-            .attempts
-            .into_iter()
-            .find(|stored| {
-                stored
-                    .trace
-                    .as_ref()
-                    .is_some_and(|link| link.trace_id == trace_id)
-            })
-            .map(|stored| stored.error.message)
-    }
-
-    fn line(&self, trace: &TraceSummary, rejection: Option<&str>) -> String {
+    fn line(&self, trace: &TraceSummary) -> String {
         let status = prefixed(" ", trace.http_status);
+        let outcome = prefixed(", ", trace.describe_outcome());
         let failure = trace
             .error
             .as_deref()
-            .or(rejection)
             .map_or_else(String::new, |error| format!("    {}\n", log_text(error)));
         format!(
-            "  {}{status} in {}: {}/traces/{}\n{failure}",
+            "  {}{status} in {}{outcome}: {}/traces/{}\n{failure}",
             escape(&trace.name),
             duration(trace.duration_ns),
             self.client.server(),

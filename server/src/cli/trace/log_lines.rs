@@ -112,6 +112,8 @@ mod tests {
             duration_ns: 2_000,
             spans: 1,
             errors: 0,
+            outcome: cleave_protocol::Outcome::Succeeded,
+            call_outcome: cleave_protocol::Outcome::Succeeded,
             has_returned_error: false,
             nodes: 1,
             handlers: Vec::new(),

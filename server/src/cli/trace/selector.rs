@@ -10,8 +10,6 @@ use crate::cli::error::{ApiError, Error, failed};
 
 /// Fewer digits would rarely select one trace.
 const DIGITS_MIN: usize = 4;
-/// Number of the newest traces among which a prefix is searched. The node finds only whole ids.
-const SEARCHED_MAX: u32 = 10_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Selector {
@@ -41,7 +39,7 @@ impl Selector {
             Self::Id(id) => Ok(*id),
             Self::Last => {
                 arrival::wait().await;
-                let last = newest(client, 1).await?.pop();
+                let last = newest(client, TraceQuery::default(), 1).await?.pop();
                 last.ok_or_else(|| failed!("no trace is stored: none yet, or sampling is off"))
             }
             Self::Prefix(prefix) => {
@@ -52,12 +50,12 @@ impl Selector {
                     }
                 }
 
-                let mut ids = newest(client, SEARCHED_MAX).await?;
-                if !ids.iter().any(|id| begins_with(*id, prefix)) {
+                let mut ids = beginning_with(client, prefix).await?;
+                if ids.is_empty() {
                     arrival::wait().await;
-                    ids = newest(client, SEARCHED_MAX).await?;
+                    ids = beginning_with(client, prefix).await?;
                 }
-                only_match(prefix, ids)
+                only_match(prefix, &ids)
             }
         }
     }
@@ -68,22 +66,26 @@ fn padded_id(text: &str) -> Option<TraceId> {
     format!("{text:0>32}").parse().ok().filter(|_| text.len() == 16)
 }
 
-async fn newest(client: &Client, limit: u32) -> Result<Vec<TraceId>, Error> {
-    let page = pagination::list(client, TraceQuery::default(), limit).await?;
+async fn newest(client: &Client, query: TraceQuery, limit: u32) -> Result<Vec<TraceId>, Error> {
+    let page = pagination::list(client, query, limit).await?;
     Ok(page.items.iter().map(|trace| trace.trace_id).collect())
 }
 
-fn begins_with(id: TraceId, prefix: &str) -> bool {
-    id.to_string().starts_with(prefix)
+/// Returns at most two of the ids that begin with these digits.
+async fn beginning_with(client: &Client, prefix: &str) -> Result<Vec<TraceId>, Error> {
+    let query = TraceQuery {
+        q: Some(format!("trace.id =~ \"{prefix}*\"")),
+        ..TraceQuery::default()
+    };
+    newest(client, query, 2).await
 }
 
-fn only_match(prefix: &str, mut ids: Vec<TraceId>) -> Result<TraceId, Error> {
-    ids.retain(|id| begins_with(*id, prefix));
-    match ids.as_slice() {
+fn only_match(prefix: &str, ids: &[TraceId]) -> Result<TraceId, Error> {
+    match ids {
         [id] => Ok(*id),
         [] => Err(failed!(
-            "no id of the newest {SEARCHED_MAX} traces begins with `{prefix}`: a digit is wrong, or its request \
-             still runs or was not sampled; for an older trace, write the whole id"
+            "no id of a stored trace begins with `{prefix}`: a digit is wrong, or its request still runs, was not \
+             sampled or has expired"
         )),
         [first, second, ..] => Err(failed!(
             "several ids begin with `{prefix}`, such as {first} and {second}; write more digits"
@@ -107,8 +109,7 @@ mod tests {
     fn prefix_must_select_one_trace() {
         assert_eq!(Selector::parse("ABCD"), Ok(Selector::Prefix("abcd".to_owned())));
         let ids = [0xa_bcd1, 0xa_bcd2].map(|start: u128| TraceId(start << 108));
-        for (prefix, expected) in [("abcd2", Some(ids[1])), ("abcd", None), ("bcd1", None)] {
-            assert_eq!(only_match(prefix, ids.to_vec()).ok(), expected, "{prefix}");
-        }
+        assert_eq!(only_match("abcd2", &ids[1..]).ok(), Some(ids[1]));
+        assert!(only_match("abcd", &ids).is_err() && only_match("bcd1", &[]).is_err());
     }
 }

@@ -13,7 +13,7 @@ use cleave_protocol::{SpanId, SpanKind, SpanStatus, Transport, http_call};
 
 use super::causes::{profiles, stack_traces};
 use super::folding::{Folding, Line};
-use crate::cli::output::{Table, duration, enum_name, log_text};
+use crate::cli::output::{Table, duration, enum_name, log_text, prefixed};
 
 /// Maximum indentation in levels.
 const INDENT_MAX: u32 = 12;
@@ -26,11 +26,10 @@ pub(super) fn render(detail: &TraceDetail, folding: &Folding) -> String {
     // A status such as 404 fails no span, so nothing else would show it.
     let status = summary.http_status.filter(|status| *status >= 400);
     let mut text = format!(
-        "{}{}  {}  {} on {}{comma}{}\n",
+        "{}{}{}  {}  {} on {}{comma}{}\n",
         escape(&summary.name),
-        status
-            .map(|status| format!("  status {status}"))
-            .unwrap_or_default(),
+        prefixed("  status ", status),
+        prefixed("  ", summary.describe_outcome()),
         duration(summary.duration_ns),
         plural(summary.spans.into(), "span", "spans"),
         plural(summary.nodes.into(), "node", "nodes"),
@@ -56,9 +55,11 @@ pub(super) fn render(detail: &TraceDetail, folding: &Folding) -> String {
     }
     for linked in &detail.linked {
         let how = if linked.follows { "continues as" } else { "continues" };
+        let outcome = (!linked.outcome.is_success()).then(|| linked.outcome.label());
         text.push_str(&format!(
-            "{how} {}  {}  after {} in the queue  cleave trace {}\n",
+            "{how} {}{}  {}  after {} in the queue  cleave trace {}\n",
             escape(&linked.name),
+            prefixed("  ", outcome),
             duration(linked.duration_ns),
             duration(linked.wait_ns),
             linked.trace_id
@@ -157,13 +158,13 @@ fn annotation(row: &SpanRow, is_failure_passed_on: bool) -> String {
     for (label, key) in [("policy", fields::POLICY), ("fault", fields::FAULT)] {
         remarks.extend(span.text_attribute(key).map(|text| format!("{label}: {text}")));
     }
-    match &span.status {
-        SpanStatus::Ok => {}
-        SpanStatus::Err => remarks.push("err".to_owned()),
-        SpanStatus::Failed { code, .. } if is_failure_passed_on => remarks.push(format!("failed, {code}")),
-        SpanStatus::Failed { code, message } => {
-            remarks.push(format!("failed, {code}: {}", log_text(message)))
-        }
+    if !row.outcome.is_success() {
+        let reason = match &span.status {
+            SpanStatus::Failed { code, .. } if is_failure_passed_on => format!(", {code}"),
+            SpanStatus::Failed { code, message } => format!(", {code}: {}", log_text(message)),
+            SpanStatus::Ok | SpanStatus::Err => prefixed(": ", span.reason().map(|text| log_text(&text))),
+        };
+        remarks.push(format!("{}{reason}", row.outcome.label()));
     }
     if span.cold == Some(true) {
         remarks.push("cold".to_owned());
@@ -254,7 +255,7 @@ mod tests {
 
     use cleave_protocol::api::traces::TraceSummary;
     use cleave_protocol::span::Value;
-    use cleave_protocol::{CalleeStages, HandlerName, NodeName, TraceId};
+    use cleave_protocol::{CalleeStages, HandlerName, NodeName, Outcome, TraceId};
 
     use super::*;
 
@@ -279,6 +280,7 @@ mod tests {
                 attributes: Vec::new(),
                 logs: Vec::new(),
             },
+            outcome: Outcome::ReturnedError,
             depth,
             offset_ns: 10,
             moved_ns: None,
@@ -315,7 +317,7 @@ mod tests {
         statement.span.attributes.push((DB_QUERY_TEXT.into(), text));
         let text = tree(&[statement]);
         assert!(
-            text.contains("external  db:orders · SELECT *\\nFROM t · err"),
+            text.contains("external  db:orders · SELECT *\\nFROM t · returned an error"),
             "{text}"
         );
     }
@@ -378,6 +380,7 @@ mod tests {
         ];
         let rows = Vec::from_iter(messages.into_iter().zip(0..).map(|(message, depth)| {
             let mut failed = row(u64::from(depth) + 1, depth, 100, None);
+            failed.outcome = Outcome::Failed;
             failed.span.parent_id = (depth > 0).then(|| SpanId(depth.into()));
             failed.span.status = SpanStatus::Failed {
                 code: cleave_protocol::ErrorCode::Trapped,
@@ -494,6 +497,8 @@ mod tests {
                 duration_ns: 2_000,
                 spans: 2,
                 errors: 0,
+                outcome: Outcome::Succeeded,
+                call_outcome: Outcome::Succeeded,
                 has_returned_error: false,
                 nodes: 1,
                 handlers: Vec::new(),

@@ -5,6 +5,7 @@
 
 mod detail;
 mod external;
+mod failures;
 mod policy;
 mod suggestion;
 
@@ -351,7 +352,7 @@ impl EdgesState {
         };
         let percentiles =
             move || edge.map_or_default(|edge| edge_costs::percentiles(edge, self.period.get()));
-        let failing = move || edge.is_some_and(|edge| edge.errors > 0);
+        let failures = move || edge.and_then(edge_costs::failures).map(|text| format!(" {text}"));
         let key = wanted.clone();
         let is_open = Memo::new(move |_| {
             self.address
@@ -377,7 +378,7 @@ impl EdgesState {
                         </button>
                         <span class="small soft edge-interface">{interface}</span>
                         {transport_cell(edge)}
-                        <span class="small bad" hidden=move || !failing()>{text(|edge| format!(" {} failed", format::count(edge.errors)))}</span>
+                        <span class="small bad" hidden=move || failures().is_none()>{failures}</span>
                     </td>
                     <td class="num">{rate}</td>
                     <td class="num wide">{text(|edge| format::count(edge.calls))}</td>
@@ -390,7 +391,7 @@ impl EdgesState {
                     <td class="num wide">{suggestion::cell(edge, self.period)}</td>
                     <td class="wide">{policy}</td>
                 </tr>
-                {move || is_open.get().then(|| detail::row(edge, self.period))}
+                {move || is_open.get().then(|| detail::row(edge, self.period, self.costs))}
             </tbody>
         }
         .into_any()

@@ -41,7 +41,7 @@ use crate::app::optional::OptionalSignal;
 use crate::app::while_shown;
 use crate::app::{api, focus, shell};
 use crate::route::{Route, ViewMode};
-use crate::{format, headlines, waterfall};
+use crate::{format, waterfall};
 
 /// Delays between requests for a trace that is still incomplete. Spans arrive later than the trace's ID.
 const RETRY_DELAYS_MS: [u64; 4] = [400, 800, 1_600, 3_200];
@@ -180,7 +180,7 @@ fn read_head<T: Default>(state: TraceState, read: impl FnOnce(&TraceHead) -> T) 
 }
 
 fn body(state: TraceState) -> AnyView {
-    let title = Memo::new(move |_| read_head(state, |head| headlines::trace_title(&head.summary)));
+    let title = Memo::new(move |_| read_head(state, |head| waterfall::titles::trace_title(&head.summary)));
     Effect::new(move |_| shell::set_title(&title.get()));
     let failure = move || {
         read_head(state, |head| head.failure.clone())
@@ -363,10 +363,11 @@ fn linked_trace(link: &LinkedTrace) -> AnyView {
         (false, 0) => format!("continues {name} at once"),
         (false, _) => format!("continues {name}, {wait} later"),
     };
+    let outcome = waterfall::titles::mark(link.outcome).map(|outcome| format!(", {outcome}"));
     let arrow = if link.follows { "→" } else { "←" };
     view! {
-        <a class="chip link-chip" class:failing=(link.errors > 0) href=Route::Trace(link.trace_id, None).path() data-linked=link.trace_id.to_string()>
-            <span class="queue-dots" aria-hidden="true"></span><span>{arrow} " " {link_text}</span>
+        <a class="chip link-chip" class:failing=link.outcome.is_failure() href=Route::Trace(link.trace_id, None).path() data-linked=link.trace_id.to_string()>
+            <span class="queue-dots" aria-hidden="true"></span><span>{arrow} " " {link_text} {outcome}</span>
         </a>
     }
     .into_any()

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use axum::Json;
 use cleave_ingress::blocking::run_blocking;
-use cleave_protocol::api::edge_costs::{EdgeCosts, EdgeCostsQuery};
+use cleave_protocol::api::edge_costs::{EdgeCosts, EdgeCostsQuery, FailedTraces};
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::external_edges::ExternalEdgesQuery;
+use cleave_protocol::api::traces::TraceQuery;
 use cleave_protocol::{HandlerName, edge_name};
 use cleave_router::edges::EdgeKey;
 use cleave_traces::{cost_report, cost_report_for_period};
@@ -36,6 +37,7 @@ pub(super) async fn show(
         .get(&app, ExternalEdgesQuery { since, until })
         .await?;
     Ok(Json(EdgeCosts {
+        counted_since_unix_ms: app.edges.counted_since_unix_ms(),
         external: (!external.services.is_empty()).then_some(external),
         ..Arc::unwrap_or_clone(of_handlers(&app, query).await?)
     }))
@@ -99,6 +101,12 @@ async fn compute_for_period(context: &Context, query: EdgeCostsQuery) -> Result<
     for edge in &mut costs.edges {
         let key = EdgeKey::new(&edge.caller, &edge.callee, &edge.interface);
         edge.period_rate_per_s = context.edges.rate_between(&key, query.since, query.until);
+
+        let failures = TraceQuery {
+            limit: Some(FailedTraces::COUNTED_MAX),
+            ..edge.failure_query(query.since, query.until)
+        };
+        edge.period_failures = Some((&context.traces.list(&failures).await?).into());
     }
     costs.now_unix_ms = context.recorder.clock().now_ms();
     Ok(costs)

@@ -56,6 +56,12 @@ pub struct DiffSide {
     pub is_cut: bool,
     /// Number of traces with a failure.
     pub failed: u32,
+    /// Number of matching traces that are not compared, because they are incomplete, were not sampled, or are too large.
+    #[serde(default)]
+    pub left_out: u32,
+    /// Number of those with a failure.
+    #[serde(default)]
+    pub left_out_failed: u32,
     /// Median duration.
     pub median_ns: u64,
     /// Placements in which the traces ran.

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::edges::EdgeQueue;
 use super::external_edges::ExternalEdges;
-use crate::name::{HandlerName, InterfaceName};
+use super::traces::{TracePage, TraceQuery};
+use crate::name::{HandlerName, InterfaceName, edge_name};
 use crate::span::CallerStages;
 use crate::transport::{Transport, TransportChoice, TransportOptions};
 
@@ -27,6 +28,9 @@ pub struct EdgeCostsQuery {
 pub struct EdgeCosts {
     /// Time of the report on the clock of the home node, to which `since` and `until` refer.
     pub now_unix_ms: u64,
+    /// Time since which `calls` and `errors` of the edges are counted, on the same clock.
+    #[serde(default)]
+    pub counted_since_unix_ms: u64,
     /// Number of stored requests of the active placement, or of the requested period, that were analysed. Deliveries of
     /// their messages do not count as further requests.
     pub requests: u32,
@@ -67,6 +71,9 @@ pub struct EdgeCost {
     pub calls: u64,
     /// Number of failed calls since the start.
     pub errors: u64,
+    /// Stored traces of the requested period in which a call has failed. Absent without a period.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub period_failures: Option<FailedTraces>,
     /// Calls per second over the last ten seconds.
     pub rate_per_s: f64,
     /// Calls per second in the part of the requested period that is within the last hour. Absent if there is none.
@@ -92,11 +99,49 @@ pub struct EdgeCost {
     pub transport_costs: Vec<TransportCost>,
 }
 
+/// Number of the traces that [`EdgeCost::failure_query`] finds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct FailedTraces {
+    pub traces: u32,
+    /// True if the search has ended early, so that there may be more.
+    pub is_cut: bool,
+}
+
+impl FailedTraces {
+    /// Maximum number of traces that are counted.
+    pub const COUNTED_MAX: u32 = 500;
+}
+
+impl From<&TracePage> for FailedTraces {
+    fn from(page: &TracePage) -> Self {
+        Self {
+            traces: u32::try_from(page.items.len()).unwrap_or(u32::MAX),
+            is_cut: page.next.is_some(),
+        }
+    }
+}
+
 /// Minimum number of requests from which an edge is ranked, and the effect of a change is predicted. The first calls of an
 /// instance are several times as slow as later ones.
 pub const SAMPLE_REQUESTS_MIN: u32 = 5;
 
 impl EdgeCost {
+    /// Returns the search for the traces of a period that have a failed call along this edge. Like `errors`, it leaves out
+    /// the calls that their caller has cancelled, and those of experiments.
+    pub fn failure_query(&self, from: Option<u64>, to: Option<u64>) -> TraceQuery {
+        let (edge, callee) = (edge_name(&self.caller, &self.interface), &self.callee);
+        let failed = "status = error && code != cancelled && .cleave.side = nil";
+        TraceQuery {
+            q: Some(format!(
+                "{{ edge = \"{edge}\" && peer = \"{callee}\" && {failed} }}"
+            )),
+            from,
+            to,
+            ..TraceQuery::default()
+        }
+    }
+
     /// Returns the sample if it has enough requests for a ranking or a prediction.
     pub fn sufficient_sample(&self) -> Option<&CostSample> {
         self.sample.as_ref().filter(|sample| sample.is_sufficient())

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::name::{HandlerName, NodeName};
+use crate::outcome::Outcome;
 use crate::trace::{SpanId, TraceId};
 
 /// Maximum number of traces that are followed.
@@ -21,6 +22,12 @@ pub struct TracePath {
     pub end_ns: u64,
     /// True if further traces were omitted.
     pub is_cut: bool,
+    /// Most severe outcome of the messages on the path. That of a message is the one of its last attempt.
+    #[serde(default)]
+    pub outcome: Outcome,
+    /// Error of that attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
 }
 
 /// One trace on the path.
@@ -40,6 +47,9 @@ pub struct PathSegment {
     pub from: Option<PathStart>,
     pub start_ns: u64,
     pub end_ns: u64,
+    /// Outcome of the root span.
+    #[serde(default)]
+    pub outcome: Outcome,
     /// Number of failed spans.
     pub errors: u32,
     /// True if this trace, or one that it leads to, ended last.

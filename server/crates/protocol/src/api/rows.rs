@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::traces::{LinkedTrace, SpanRow, TraceSummary};
 use crate::log_record::LogRecord;
+use crate::outcome::Outcome;
 use crate::trace::{IdError, SpanId, TraceId};
 
 /// Default number of rows per response.
@@ -150,7 +151,7 @@ pub struct TraceRow {
     pub server: Option<SpanId>,
     /// Callee, as an index into `words`.
     pub handler: u32,
-    /// Node that did the work, as an index into `words`.
+    /// Node that did the work, as an index into `words`. For a queued call, it is empty until the call has run.
     pub node: u32,
     /// Function or request, such as `place-order` or `GET /cart`, as an index into `words`.
     pub label: u32,
@@ -169,7 +170,13 @@ pub struct TraceRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_ns: Option<i64>,
     pub bar: RowBar,
-    /// True if the call failed.
+    /// Outcome of the call, absent if it has succeeded. A summary row has the most severe one of its calls.
+    #[serde(default, skip_serializing_if = "Outcome::is_success")]
+    pub outcome: Outcome,
+    /// Start of the error of the call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// True if the call failed, even if it was then retried.
     pub failed: bool,
     /// True if the parent was not recorded or has not arrived yet.
     pub orphan: bool,
@@ -182,8 +189,12 @@ pub struct TraceRow {
 }
 
 impl TraceRow {
-    /// Estimated maximum size in JSON, without the bars of repeated calls.
+    /// Estimated maximum size in JSON, without the bars of repeated calls and without outcomes.
     pub const JSON_BYTES: usize = 380;
+    /// Maximum length of a reason. Longer ones are truncated.
+    pub const REASON_BYTES_MAX: usize = 200;
+    /// Estimated maximum size of an outcome and its reason in JSON, where quotes are escaped.
+    pub const OUTCOME_BYTES: usize = 2 * Self::REASON_BYTES_MAX + 48;
 }
 
 /// Calls that a summary row represents.
@@ -207,6 +218,9 @@ pub struct ConsumerTrace {
     pub trace_id: TraceId,
     /// Time that the message waited.
     pub wait_ns: u64,
+    /// Outcome of the last attempt, absent if it has succeeded.
+    #[serde(default, skip_serializing_if = "Outcome::is_success")]
+    pub outcome: Outcome,
 }
 
 /// Part of the critical path within one row.
@@ -257,11 +271,31 @@ pub struct TraceHead {
     pub highlighted_span: Option<SpanId>,
 }
 
+/// What the time of a share was spent on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "kebab-case")]
+pub enum Activity {
+    /// The handler's own work, or its wait for an instance.
+    #[default]
+    Work,
+    /// Storing a message in a queue.
+    Sending,
+    /// Passing a message from a queue to its handler.
+    Delivering,
+    /// The handler's pauses between the attempts of a call.
+    Pausing,
+    /// Failed calls to the handler, of which it has recorded nothing.
+    Unanswered,
+}
+
 /// Share of a handler in the critical path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PathShare {
     pub handler: String,
+    #[serde(default)]
+    pub activity: Activity,
     /// Its time on the critical path.
     pub ns: u64,
     /// Part of that time in which its longest calls waited for an instance.
@@ -397,6 +431,8 @@ mod tests {
             inner: Some((DAY_NS, DAY_NS)),
             moved_ns: Some(-DAY_NS.cast_signed()),
             bar: RowBar::Remote,
+            outcome: Outcome::Succeeded,
+            reason: None,
             failed: false,
             orphan: false,
             repeats: None,
@@ -417,6 +453,7 @@ mod tests {
             later: Some(ConsumerTrace {
                 trace_id: TraceId(1),
                 wait_ns: DAY_NS,
+                outcome: Outcome::Succeeded,
             }),
             ..call.clone()
         };

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::external_edges::TimeRange;
 use crate::name::{HandlerName, NodeName};
+use crate::outcome::Outcome;
 use crate::span::{CallerStages, Span};
 use crate::trace::{SpanId, TraceId};
 use crate::transport::Transport;
@@ -25,6 +26,12 @@ pub struct TraceSummary {
     pub duration_ns: u64,
     /// Number of recorded spans.
     pub spans: u32,
+    /// Outcome of the request, or of the attempt to deliver a message.
+    #[serde(default)]
+    pub outcome: Outcome,
+    /// Most severe outcome of a call within it. A request can succeed in spite of it.
+    #[serde(default)]
+    pub call_outcome: Outcome,
     /// Number of failed spans.
     pub errors: u32,
     /// True if a function returned an error. That is a reply, so `errors` does not count it.
@@ -47,6 +54,32 @@ pub struct TraceSummary {
     /// calls that got a response.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub missing: u32,
+}
+
+impl TraceSummary {
+    /// Returns the outcome of the request or, if that has succeeded, the most severe one of its calls.
+    pub fn notable_outcome(&self) -> Outcome {
+        if self.outcome.is_success() { self.call_outcome } else { self.outcome }
+    }
+
+    /// Describes [`notable_outcome`](Self::notable_outcome): `dead`, or `a call returned an error`. Returns `None` if
+    /// everything has succeeded.
+    pub fn describe_outcome(&self) -> Option<String> {
+        if !self.outcome.is_success() {
+            return Some(self.outcome.label().to_owned());
+        }
+
+        let text = match self.call_outcome {
+            Outcome::Succeeded => return None,
+            Outcome::Retried => "a call was retried",
+            Outcome::ReturnedError => "a call returned an error",
+            Outcome::Failed => "a call failed",
+            Outcome::Refused => "a call was refused",
+            Outcome::Stopped => "a callee is stopped",
+            Outcome::Dead => "a message is dead",
+        };
+        Some(text.to_owned())
+    }
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde asks in this form")]
@@ -77,6 +110,8 @@ pub const SPANS_MAX: usize = 10_000;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SpanRow {
     pub span: Span,
+    #[serde(default)]
+    pub outcome: Outcome,
     /// Number of levels below the root.
     pub depth: u32,
     /// Start in ns after the start of the trace. The clocks of nodes are aligned by parent spans.
@@ -111,6 +146,12 @@ pub struct LinkedTrace {
     pub handler: HandlerName,
     /// Node of its root span.
     pub node: NodeName,
+    /// Node of the handler that its root span has called, if that has run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub callee_node: Option<NodeName>,
+    /// Outcome of its root span.
+    #[serde(default)]
+    pub outcome: Outcome,
     /// Number of its failed spans.
     pub errors: u32,
 }

@@ -36,6 +36,7 @@ pub enum Column {
     RootHandler,
     RootDuration,
     RootStatus,
+    TraceId,
     TraceDuration,
     TraceSpans,
     TraceErrors,
@@ -62,7 +63,7 @@ const TRANSPORTS: &[&str] = &["direct", "quic", "queue", "codec", "uds", "tcp", 
 pub(crate) const PLACEMENTS: [&str; 3] = ["together", "apart", "groups"];
 
 /// Names of each column. The first one is used for printing; the others are from TraceQL and OpenTelemetry.
-const NAMES: [(Column, &[&str]); 22] = [
+const NAMES: [(Column, &[&str]); 23] = [
     (Column::Name, &["name", "span:name", "function"]),
     (Column::Handler, &["handler", "service.name", "service"]),
     (Column::Node, &["node"]),
@@ -92,6 +93,7 @@ const NAMES: [(Column, &[&str]); 22] = [
         Column::TraceDuration,
         &["trace.duration", "traceDuration", "trace:duration"],
     ),
+    (Column::TraceId, &["trace.id", "trace:id"]),
     (Column::TraceSpans, &["trace.spans"]),
     (Column::TraceErrors, &["trace.errors"]),
 ];
@@ -146,6 +148,7 @@ impl Field {
             | Column::Code
             | Column::Log
             | Column::AnyAttribute
+            | Column::TraceId
             | Column::RootName
             | Column::RootHandler => ValueKind::Text,
         }

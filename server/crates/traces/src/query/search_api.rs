@@ -241,6 +241,7 @@ fn apply_prefilter(filter: &mut Filter, query: &Query) {
     if prefilter.has_failed && filter.has_failed.is_none() {
         filter.has_failed = Some(true);
     }
+    filter.trace_ids = prefilter.trace_ids;
     if filter.placement.is_none() {
         filter.placement = prefilter.placement.map(str::to_owned);
     }
@@ -267,6 +268,7 @@ fn filter_from_query(query: &TraceQuery) -> Result<Filter, Error> {
     Ok(Filter {
         strings: query.side.as_deref().map(side_string).into_iter().collect(),
         ids: None,
+        trace_ids: None,
         min_ns: query.min_ms.map(ms_to_ns).max(query.min_us.map(fine)),
         max_ns: query
             .max_ms

@@ -6,6 +6,7 @@ use cleave_protocol::TraceId;
 use cleave_sqlite::{Connection, Insertion, SqlError, params};
 
 use super::active::ActiveTrace;
+use super::outcome;
 use super::row::trace_bytes;
 use crate::numbers::saturating_i64;
 
@@ -43,7 +44,7 @@ static KNOWN_TRACE: LazyLock<String> = LazyLock::new(|| {
 });
 
 /// Columns of a trace, in the order of their values. All but the first two change when the trace grows.
-pub(super) const TRACE_COLUMNS: [&str; 17] = [
+pub(super) const TRACE_COLUMNS: [&str; 20] = [
     "id",
     "trace_id",
     "start_at",
@@ -61,6 +62,9 @@ pub(super) const TRACE_COLUMNS: [&str; 17] = [
     "handlers",
     "missing",
     "root_http_status",
+    "root_outcome",
+    "call_outcome",
+    "callee_node",
 ];
 
 /// A packed block.
@@ -141,7 +145,10 @@ pub(super) fn trace(
             summary.placement(),
             handlers,
             trace.missing(),
-            root.http_status
+            root.http_status,
+            outcome::to_number(root.outcome),
+            outcome::to_number(summary.call_outcome()),
+            summary.callee_node()
         ],
     )
 }

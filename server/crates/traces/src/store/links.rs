@@ -9,9 +9,9 @@ use rustc_hash::FxHashMap;
 use sqlx::Row;
 use sqlx::sqlite::{SqliteConnection, SqliteRow};
 
-use super::blocks;
 use super::row::{handler, node, span_id, trace_bytes, trace_id};
 use super::strings::StringTable;
+use super::{blocks, outcome};
 
 /// Maximum number of linked traces per direction.
 const LINKED_MAX: i64 = 100;
@@ -37,7 +37,7 @@ pub(crate) async fn linked_traces(
     let span = span.map(|span| span.0.cast_signed());
     let before = sqlx::query(
         "SELECT t.trace_id, t.root_name, t.root_handler, t.root_node, t.root_ns, t.errors, \
-         l.span, l.start_at, t.id, l.link_span \
+         l.span, l.start_at, t.id, l.link_span, t.root_outcome, t.root_error IS NOT NULL, t.callee_node \
          FROM links l INDEXED BY links_trace CROSS JOIN traces t ON t.trace_id = l.link_trace \
          WHERE l.trace = ?1 AND (?2 IS NULL OR l.span = ?2) AND t.id <> l.trace ORDER BY l.start_at LIMIT ?3",
     )
@@ -49,7 +49,8 @@ pub(crate) async fn linked_traces(
     let filter = if span.is_some() { "AND l.link_span = ?2" } else { "AND ?2 IS NULL" };
     let after = sqlx::query(sqlx::AssertSqlSafe(format!(
         "SELECT t.trace_id, t.root_name, t.root_handler, t.root_node, t.root_ns, t.errors, \
-         l.link_span, l.start_at, ?3, l.link_span FROM links l CROSS JOIN traces t ON t.id = l.trace \
+         l.link_span, l.start_at, ?3, l.link_span, t.root_outcome, t.root_error IS NOT NULL, t.callee_node \
+         FROM links l CROSS JOIN traces t ON t.id = l.trace \
          WHERE l.link_trace = ?1 {filter} AND l.trace <> ?3 ORDER BY l.start_at LIMIT ?4"
     )))
     .bind(trace_bytes(trace_id))
@@ -65,6 +66,7 @@ pub(crate) async fn linked_traces(
 }
 
 fn read(row: &SqliteRow, follows: bool, strings: &StringTable) -> Result<PendingLink, sqlx::Error> {
+    let callee_node: Option<i64> = row.try_get(12)?;
     Ok(PendingLink {
         trace: LinkedTrace {
             trace_id: trace_id(row.try_get(0)?)?,
@@ -75,6 +77,8 @@ fn read(row: &SqliteRow, follows: bool, strings: &StringTable) -> Result<Pending
             follows,
             handler: handler(row.try_get(2)?, strings)?,
             node: node(row.try_get(3)?, strings)?,
+            callee_node: callee_node.map(|id| node(id, strings)).transpose()?,
+            outcome: outcome::from_stored(row.try_get(10)?, row.try_get(11)?, false),
             errors: row.try_get(5)?,
         },
         continued: (row.try_get(8)?, row.try_get::<i64, _>(9)?.cast_unsigned()),

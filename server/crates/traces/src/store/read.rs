@@ -9,6 +9,7 @@ use sqlx::sqlite::{SqliteConnection, SqliteRow};
 use sqlx::{AssertSqlSafe, QueryBuilder, Row, Sqlite};
 
 use super::insert::TRACE_COLUMNS;
+use super::outcome;
 use super::row::{corrupt_value, handler, span_id, trace_bytes, trace_id};
 use super::strings::StringTable;
 
@@ -28,6 +29,8 @@ pub(crate) struct Filter {
     pub(crate) to_ns: Option<i64>,
     /// Only the traces with these row ids.
     pub(crate) ids: Option<Vec<i64>>,
+    /// Only the traces whose ids are between these two, inclusive.
+    pub(crate) trace_ids: Option<(TraceId, TraceId)>,
     pub(crate) sort: TraceSort,
     /// Last trace of the previous page. `None` starts with the first trace.
     pub(crate) after: Option<Position>,
@@ -142,6 +145,12 @@ pub(crate) async fn list(
             .push_bind(serde_json::Value::from(ids.as_slice()).to_string())
             .push("))");
     }
+    if let Some((first, last)) = filter.trace_ids {
+        sql.push(" AND t.trace_id BETWEEN ")
+            .push_bind(trace_bytes(first))
+            .push(" AND ")
+            .push_bind(trace_bytes(last));
+    }
     for string_id in parts.iter().skip(1) {
         sql.push(" AND EXISTS (SELECT 1 FROM parts q WHERE q.word = ")
             .push_bind(*string_id)
@@ -218,6 +227,10 @@ fn trace_from_row(row: &SqliteRow, strings: &StringTable) -> Result<StoredTrace,
         .collect();
     let mut handlers = handlers?;
     handlers.sort_unstable();
+    let errors: u32 = row.try_get(5)?;
+    let error: Option<String> = row.try_get(12)?;
+    let has_returned_error = row.try_get(TRACE_COLUMNS.len())?;
+    let has_failed_call = errors > u32::from(error.is_some());
     Ok(StoredTrace {
         id: row.try_get(0)?,
         root: span_id(row.try_get(7)?),
@@ -229,12 +242,14 @@ fn trace_from_row(row: &SqliteRow, strings: &StringTable) -> Result<StoredTrace,
             start_unix_ns: start_at.unsigned_abs(),
             duration_ns: end_at.saturating_sub(start_at).unsigned_abs(),
             spans: row.try_get(4)?,
-            errors: row.try_get(5)?,
-            has_returned_error: row.try_get(TRACE_COLUMNS.len())?,
+            outcome: outcome::from_stored(row.try_get(17)?, error.is_some(), false),
+            call_outcome: outcome::from_stored(row.try_get(18)?, has_failed_call, has_returned_error),
+            errors,
+            has_returned_error,
             nodes: row.try_get(6)?,
             handlers,
             placement: placement.as_deref().unwrap_or_default().to_owned(),
-            error: row.try_get(12)?,
+            error,
             http_status: row.try_get(16)?,
             missing: row.try_get(15)?,
         },

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use cleave_call::telemetry::fields;
 use cleave_protocol::api::traces::TraceSummary;
 use cleave_protocol::span::Stages;
-use cleave_protocol::{ErrorCode, HandlerName, Span, SpanId, SpanKind, SpanStatus, TraceId, Transport};
+use cleave_protocol::{
+    ErrorCode, HandlerName, Outcome, Span, SpanId, SpanKind, SpanStatus, TraceId, Transport,
+};
 
 use super::block::{Head, StringIds, flag};
 
@@ -34,6 +36,7 @@ pub(crate) struct SpanFacts<'a> {
     pub(crate) name: &'a str,
     pub(crate) start_unix_ns: u64,
     pub(crate) duration_ns: u64,
+    outcome: Outcome,
     pub(crate) has_failed: bool,
     pub(crate) has_returned_error: bool,
     /// Code and message of the failure, if available.
@@ -59,6 +62,12 @@ pub(crate) struct Summary {
     pub(crate) spans: u32,
     pub(crate) errors: u32,
     pub(crate) has_returned_error: bool,
+    /// Most severe outcome of the spans with a parent, without the callees' side of calls.
+    caller_outcome: Outcome,
+    /// Most severe outcome of the callees' side. Only the caller knows if a call was retried.
+    callee_outcome: Outcome,
+    /// Duration and node of the longest span of a callee.
+    longest_callee: Option<(u64, u32)>,
     /// Sorted, like the two lists below.
     pub(crate) nodes: Vec<u32>,
     pub(crate) handlers: Vec<u32>,
@@ -77,7 +86,7 @@ pub(crate) struct RootSpan {
     pub(crate) handler: u32,
     pub(crate) node: u32,
     pub(crate) duration_ns: u64,
-    pub(crate) has_failed: bool,
+    pub(crate) outcome: Outcome,
     pub(crate) error: Option<String>,
     pub(crate) http_status: Option<u16>,
 }
@@ -111,6 +120,7 @@ impl<'a> SpanFacts<'a> {
             name: &span.name,
             start_unix_ns: span.start_unix_ns,
             duration_ns: span.duration_ns,
+            outcome: span.outcome(),
             has_failed: failure.is_some(),
             has_returned_error: span.status == SpanStatus::Err,
             failure,
@@ -139,6 +149,7 @@ impl<'a> SpanFacts<'a> {
             name: head.names[head.name[at] as usize],
             start_unix_ns: head.start_ns[at],
             duration_ns: head.duration_ns[at],
+            outcome: head.outcome(at),
             has_failed: head.has_failed(at),
             has_returned_error: head.has_returned_error(at),
             failure: None,
@@ -204,6 +215,9 @@ impl Summary {
             spans: 0,
             errors: 0,
             has_returned_error: false,
+            caller_outcome: Outcome::Succeeded,
+            callee_outcome: Outcome::Succeeded,
+            longest_callee: None,
             nodes: Vec::new(),
             handlers: Vec::new(),
             edges: Vec::new(),
@@ -224,6 +238,7 @@ impl Summary {
             self.errors = self.errors.saturating_add(1);
         }
         self.has_returned_error |= facts.has_returned_error;
+        self.add_outcome(facts);
         insert_sorted(&mut self.nodes, facts.string_ids.node);
         insert_sorted(&mut self.handlers, facts.string_ids.handler);
         if facts.stands_for_callee() {
@@ -240,6 +255,30 @@ impl Summary {
         if placement != 0 && self.placement.as_ref().is_none_or(|(known, _)| rank < *known) {
             self.placement = Some((rank, placement));
         }
+    }
+
+    fn add_outcome(&mut self, facts: &SpanFacts<'_>) {
+        if facts.kind == SpanKind::Server && facts.parent != 0 && !facts.is_entry {
+            self.callee_outcome = self.callee_outcome.max(facts.outcome);
+            let callee = Some((facts.duration_ns, facts.string_ids.node));
+            self.longest_callee = self.longest_callee.max(callee);
+        } else if facts.parent != 0 {
+            self.caller_outcome = self.caller_outcome.max(facts.outcome);
+        }
+    }
+
+    /// Returns the most severe outcome of a call.
+    pub(crate) fn call_outcome(&self) -> Outcome {
+        if self.caller_outcome.is_success() {
+            self.callee_outcome
+        } else {
+            self.caller_outcome
+        }
+    }
+
+    /// Returns the node of the handler that the root has called.
+    pub(crate) fn callee_node(&self) -> Option<u32> {
+        self.longest_callee.map(|(_, node)| node)
     }
 
     /// Returns the time from the earliest start to the latest end.
@@ -290,6 +329,8 @@ impl Summary {
             start_unix_ns: self.start_unix_ns,
             duration_ns: self.duration_ns(),
             spans: self.spans,
+            outcome: self.root.outcome,
+            call_outcome: self.call_outcome(),
             errors: self.errors,
             has_returned_error: self.has_returned_error,
             nodes: u32::try_from(self.nodes.len()).unwrap_or(u32::MAX),
@@ -311,7 +352,7 @@ impl RootSpan {
             handler: facts.string_ids.handler,
             node: facts.string_ids.node,
             duration_ns: facts.duration_ns,
-            has_failed: facts.has_failed,
+            outcome: facts.outcome,
             error: facts.failure.map(|(code, message)| format!("{code}: {message}")),
             http_status: facts.http_status,
         }

@@ -130,6 +130,7 @@ fn render_diff(pair: &str) -> String {
                 has_failed: false,
             }],
             is_cut: false,
+            left_out: (0, 0),
         }
     };
     let comparison = diff(&side(a), &side(b));

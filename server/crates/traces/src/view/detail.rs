@@ -9,9 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use cleave_common::api_cpu;
-use cleave_protocol::api::rows::{
-    CallDetail, Overview, OverviewQuery, PathShare, Rows, RowsQuery, TraceHead,
-};
+use cleave_protocol::api::rows::{CallDetail, Overview, OverviewQuery, Rows, RowsQuery, TraceHead, TraceRow};
 use cleave_protocol::api::traces::{LinkedTrace, SPANS_MAX, SpanRow, TraceDetail, TraceSummary};
 use cleave_protocol::format::short_name;
 use cleave_protocol::span::Stages;
@@ -65,12 +63,35 @@ impl Traces {
         let for_window = Arc::clone(&layout);
         let links = linked.clone();
         let mut rows = run_blocking(move || window(&for_window, &view, &links)).await?;
+        self.add_reasons(&layout, &mut rows.rows).await?;
         if has_head {
             let mut head = self.head(stored, &layout).await?;
             head.linked = linked;
             rows.head = Some(head);
         }
         Ok(Some(rows))
+    }
+
+    /// Adds its reason to each call that has not succeeded.
+    async fn add_reasons(&self, layout: &TraceLayout, rows: &mut [TraceRow]) -> Result<(), Error> {
+        let has_reason = |row: &TraceRow| !row.outcome.is_success() && !row.key.repeats;
+        // Only the callee's span has the value of a returned error.
+        let span_ids = |row: &TraceRow| std::iter::once(row.key.span).chain(row.server);
+        let wanted = rows.iter().filter(|row| has_reason(row)).flat_map(span_ids);
+        let at = Vec::from_iter(wanted.filter_map(|id| layout.span_index(id.0)));
+        if at.is_empty() {
+            return Ok(());
+        }
+
+        let spans = self.spans_at(&layout.columns, &at).await?;
+        let reasons = spans
+            .iter()
+            .filter_map(|span| Some((span.span_id, span.reason()?)));
+        let mut reasons: HashMap<SpanId, String> = reasons.collect();
+        for row in rows.iter_mut().filter(|row| has_reason(row)) {
+            row.reason = span_ids(row).find_map(|id| reasons.remove(&id)).map(shortened);
+        }
+        Ok(())
     }
 
     /// Returns the rows with a span that matches a query, ascending.
@@ -196,7 +217,7 @@ impl Traces {
 
     async fn head(&self, stored: StoredTrace, layout: &Arc<TraceLayout>) -> Result<TraceHead, Error> {
         let for_shares = Arc::clone(layout);
-        let (shares, failure, highlighted, levels) = run_blocking(move || {
+        let (mut shares, failure, highlighted, levels) = run_blocking(move || {
             let layout = for_shares;
             (
                 layout.critical_path_shares(),
@@ -217,6 +238,9 @@ impl Traces {
                 _ => None,
             });
         let wait_ns = waits.sum();
+        if let Some(largest) = shares.handlers.first_mut() {
+            largest.wait_ns = wait_ns;
+        }
         let failure = spans.get(shares.longest.len()).and_then(failure_message);
         Ok(TraceHead {
             failure: stored
@@ -228,16 +252,7 @@ impl Traces {
             levels,
             orphans: layout.tree.orphans,
             linked: Vec::new(),
-            shares: shares
-                .handlers
-                .into_iter()
-                .enumerate()
-                .map(|(place, (handler, ns))| PathShare {
-                    handler,
-                    ns,
-                    wait_ns: if place == 0 { wait_ns } else { 0 },
-                })
-                .collect(),
+            shares: shares.handlers,
             travel_ns: shares.travel_ns,
             highlighted_span: highlighted.map(|row| layout.table.key(&layout.columns, row).span),
             summary: stored.summary,
@@ -253,12 +268,24 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
     done.map_err(|error| Error::BlockingTask(error.to_string()))
 }
 
+/// Truncates the reason of a row.
+fn shortened(mut reason: String) -> String {
+    if reason.len() > TraceRow::REASON_BYTES_MAX {
+        reason.truncate(reason.floor_char_boundary(TraceRow::REASON_BYTES_MAX));
+        reason.push('…');
+    }
+    reason
+}
+
 /// Describes a failure: the handler, the error code and the message.
 fn failure_message(span: &Span) -> Option<String> {
     let SpanStatus::Failed { code, message } = &span.status else {
         return None;
     };
-    let callee = span.peer.as_ref().filter(|_| span.kind == SpanKind::Client);
+    let callee = span
+        .peer
+        .as_ref()
+        .filter(|_| matches!(span.kind, SpanKind::Client | SpanKind::Consumer));
     Some(format!("{}: {code}: {message}", callee.unwrap_or(&span.handler)))
 }
 
@@ -297,6 +324,7 @@ fn span_rows(layout: &TraceLayout, spans: Vec<Span>, order: &[u32]) -> Vec<SpanR
         let index = *at as usize;
         Some(SpanRow {
             span: by_id.remove(&layout.columns.id[index])?,
+            outcome: layout.columns.outcome(index),
             depth: layout.tree.depth[index],
             offset_ns: layout.tree.offset_ns[index],
             moved_ns: layout.tree.moved_ns(&layout.columns, index),

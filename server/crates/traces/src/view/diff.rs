@@ -38,6 +38,8 @@ pub(crate) struct TraceSample {
 pub(crate) struct Side {
     pub(crate) traces: Vec<TraceSample>,
     pub(crate) is_cut: bool,
+    /// Numbers of the matching traces that are not in `traces`: all, and those with a failure.
+    pub(crate) left_out: (usize, usize),
 }
 
 /// Calls of one path on one side.
@@ -129,6 +131,8 @@ fn summarize_side(side: &Side, routes: &Routes<'_>) -> DiffSide {
             .sum(),
         is_cut: side.is_cut,
         failed: saturating_u32(members.iter().filter(|member| member.has_failed).count()),
+        left_out: saturating_u32(side.left_out.0),
+        left_out_failed: saturating_u32(side.left_out.1),
         median_ns: median(&mut lengths(side)),
         placements,
     }

@@ -125,6 +125,7 @@ fn report(
     let costs = edges.into_iter().enumerate();
     EdgeCosts {
         now_unix_ms: 0,
+        counted_since_unix_ms: 0,
         requests: count(requests.iter().filter(is_current).count()),
         calls: count(sampled.iter().map(|calls| calls.len()).sum()),
         handlers,
@@ -217,6 +218,7 @@ fn edge_costs(
         errors: edge.errors,
         rate_per_s: edge.rate_per_s,
         period_rate_per_s: None,
+        period_failures: None,
         queue: edge.queue,
         sample,
         transport_costs,

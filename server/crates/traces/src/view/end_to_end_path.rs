@@ -6,11 +6,12 @@
 //! - The path has at most `SEGMENTS_MAX` traces and `HOPS_MAX` queues in a row.
 //! - If a trace sends several messages, the branch that ends last is the critical one.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
-use cleave_protocol::TraceId;
+use cleave_call::telemetry::fields;
 use cleave_protocol::api::path::{HOPS_MAX, PathPart, PathSegment, PathStart, SEGMENTS_MAX, TracePath};
 use cleave_protocol::api::traces::LinkedTrace;
+use cleave_protocol::{Outcome, TraceId};
 
 use super::rows::TraceLayout;
 use crate::store::read::StoredTrace;
@@ -30,7 +31,10 @@ impl Traces {
             legs: vec![build_leg(&stored, &layout, None, 0)],
             end_ns: 0,
             is_cut: false,
+            outcome: Outcome::Succeeded,
+            reason: None,
         };
+        let mut last_attempts = BTreeMap::new();
         let mut visited = HashSet::from([first]);
         let mut waiting = vec![(0_u32, 0_usize, layout)];
         while let Some((at, hops, layout)) = waiting.pop() {
@@ -53,11 +57,29 @@ impl Traces {
                 let leg = build_leg(&next, &next_laid, Some(from), sent_ns + link.wait_ns);
                 let place = u32::try_from(path.legs.len()).unwrap_or(u32::MAX);
                 path.legs.push(leg);
+                // Links are sorted by time, so a later attempt replaces an earlier one.
+                let message = self.message_of(&next, &next_laid).await?;
+                last_attempts.insert(message, (next.summary.outcome, next.summary.error));
                 waiting.push((place, hops + 1, next_laid));
             }
         }
         mark_critical_legs(&mut path);
+        (path.outcome, path.reason) = last_attempts.into_values().max().unwrap_or_default();
         Ok(Some(path))
+    }
+
+    /// Returns what the attempts of one message have in common: its queue and its id. A trace without them stands alone.
+    async fn message_of(&self, attempt: &StoredTrace, layout: &TraceLayout) -> Result<String, Error> {
+        let root = Vec::from_iter(layout.span_index(attempt.root.0));
+        let root = self.spans_at(&layout.columns, &root).await?.pop();
+        let message = root.and_then(|span| {
+            let queue = span.text_attribute(fields::MESSAGING_DESTINATION_NAME)?;
+            Some(format!(
+                "{queue} {}",
+                span.text_attribute(fields::MESSAGING_MESSAGE_ID)?
+            ))
+        });
+        Ok(message.unwrap_or_else(|| attempt.summary.trace_id.to_string()))
     }
 
     /// Returns the trace that started the chain.
@@ -104,6 +126,7 @@ fn build_leg(
         from,
         start_ns,
         end_ns: start_ns.saturating_add(layout.duration_ns()),
+        outcome: stored.summary.outcome,
         errors: stored.summary.errors,
         is_critical: false,
         parts: leg_parts(layout, start_ns),
@@ -172,6 +195,7 @@ mod tests {
             }),
             start_ns,
             end_ns,
+            outcome: Outcome::Succeeded,
             errors: 0,
             is_critical: false,
             parts: Vec::new(),
@@ -185,6 +209,8 @@ mod tests {
             legs: legs.collect(),
             end_ns: 0,
             is_cut: false,
+            outcome: Outcome::Succeeded,
+            reason: None,
         };
         mark_critical_legs(&mut path);
         path.legs.iter().map(|leg| leg.is_critical).collect()

@@ -14,7 +14,7 @@ mod visibility;
 mod window;
 
 use cleave_protocol::api::rows::{RowBar, RowKey};
-use cleave_protocol::{SpanId, SpanKind, Transport};
+use cleave_protocol::{Outcome, SpanId, SpanKind, Transport};
 
 use super::tree::Tree;
 use crate::store::span_columns::{NONE, SpanColumns};
@@ -27,6 +27,8 @@ pub(crate) use self::window::{ResponseStrings, window};
 const REPEATS_MIN: u32 = 5;
 /// Most failed calls that a folded group shows. More would defeat the folding, and the group has their number.
 const FAILED_SHOWN_MAX: usize = 3;
+/// Handler name of the queues.
+const QUEUE: &str = "queue";
 /// Marks the row of a group in the column `server`.
 const GROUP: u32 = NONE - 1;
 
@@ -56,6 +58,8 @@ pub(crate) struct RepeatedCalls {
     pub(crate) count: u32,
     pub(crate) total_ns: u64,
     pub(crate) failed: u32,
+    /// Most severe outcome of the calls.
+    pub(crate) outcome: Outcome,
     /// Latest end of the calls.
     pub(crate) end: u64,
 }
@@ -197,6 +201,25 @@ impl RowTable {
         bar(columns, self.span[row as usize])
     }
 
+    /// Returns the outcome of a call. The caller knows more of it than the callee, unless it has recorded a success.
+    pub(crate) fn outcome(&self, columns: &SpanColumns, row: u32) -> Outcome {
+        if let Some(repeats) = self.repeats(row) {
+            return repeats.outcome;
+        }
+
+        let spans = std::iter::once(self.span[row as usize]).chain(self.server(row));
+        let mut outcomes = spans.map(|span| columns.outcome(span as usize));
+        outcomes.find(|outcome| !outcome.is_success()).unwrap_or_default()
+    }
+
+    /// Returns true for a call that a queue of Cleave has stored, and that therefore runs in another trace.
+    pub(crate) fn runs_later(&self, columns: &SpanColumns, row: u32) -> bool {
+        let at = self.named_span(columns, row);
+        columns.kind(at) == SpanKind::Client
+            && columns.transport(at) == Some(Transport::Queue)
+            && columns.text(callee(columns, at)) != QUEUE
+    }
+
     pub(crate) fn has_failed(&self, columns: &SpanColumns, row: u32) -> bool {
         let failed = |span: u32| columns.has_failed(span as usize);
         match self.repeats(row) {
@@ -260,6 +283,7 @@ impl RowTable {
             sum.count += 1;
             sum.total_ns += end - start;
             sum.failed += u32::from(self.has_failed(columns, row));
+            sum.outcome = sum.outcome.max(self.outcome(columns, row));
             sum.end = sum.end.max(end);
         }
         sum

@@ -2,15 +2,16 @@
 //! activity of the last hour.
 
 use cleave_protocol::Transport;
-use cleave_protocol::api::edge_costs::{CostSample, EdgeCost};
+use cleave_protocol::api::edge_costs::{CostSample, EdgeCost, EdgeCosts};
 use cleave_protocol::api::traces::TraceQuery;
 use leptos::prelude::*;
 
+use super::failures;
 use super::suggestion::map_link;
 use crate::app::components::activity::activity_of_edge;
 use crate::app::components::deleted_handler::deleted_handler;
 use crate::app::components::table::{self, Column};
-use crate::app::live::live;
+use crate::app::live::{FetchState, live};
 use crate::app::optional::OptionalSignal;
 use crate::app::pages::map::policies;
 use crate::edge_costs::{self, SuggestedChange};
@@ -56,7 +57,11 @@ const TRANSPORT_COLUMNS: [Column<'static>; 4] = [
 ];
 
 /// Returns the row below the row of the edge. Each report replaces only its figures.
-pub fn row(edge: Memo<Option<EdgeCost>>, period: Memo<Period>) -> AnyView {
+pub fn row(
+    edge: Memo<Option<EdgeCost>>,
+    period: Memo<Period>,
+    costs: RwSignal<FetchState<EdgeCosts>>,
+) -> AnyView {
     let part = move |part: fn(&EdgeCost) -> AnyView| move || edge.map(part);
     let activity = edge.with_untracked(|edge| {
         let edge = edge.as_ref()?;
@@ -70,7 +75,7 @@ pub fn row(edge: Memo<Option<EdgeCost>>, period: Memo<Period>) -> AnyView {
             <div class="costs-detail">
                 {deleted}
                 <div>{part(stages)}</div>
-                <div class="stack">{part(transport_costs)} {queue_note(edge)} {policy} {links(edge, period)}</div>
+                <div class="stack">{part(transport_costs)} {queue_note(edge)} {policy} {links(edge, period, failures::link(edge, period, costs))}</div>
             </div>
             {activity}
         </td></tr>
@@ -192,33 +197,24 @@ fn queue_note(edge: Memo<Option<EdgeCost>>) -> AnyView {
     (move || queue.get().map(note)).into_any()
 }
 
-fn links(edge: Memo<Option<EdgeCost>>, period: Memo<Period>) -> AnyView {
+fn links(edge: Memo<Option<EdgeCost>>, period: Memo<Period>, failures: AnyView) -> AnyView {
     let interface = move || edge.map(|edge| edge.interface.to_string());
-    let traces = move |status: Option<&'static str>| {
-        move || {
-            // A period that ends now moves on with the figures.
-            let (from, to) = period.get().range(js_sys::Date::now() as u64);
-            let own = edge.map(|edge| EdgeId::from(edge).trace_query());
-            let query = TraceQuery {
-                status: status.map(str::to_owned),
-                from,
-                to,
-                ..own.unwrap_or_default()
-            };
-            Route::Traces(query).path()
-        }
+    let traces = move || {
+        // A period that ends now moves on with the figures.
+        let (from, to) = period.get().range(js_sys::Date::now() as u64);
+        let own = edge.map(|edge| EdgeId::from(edge).trace_query());
+        let query = TraceQuery {
+            from,
+            to,
+            ..own.unwrap_or_default()
+        };
+        Route::Traces(query).path()
     };
-    let has_failed = Memo::new(move |_| edge.is_some_and(|edge| edge.errors > 0));
     // The placement may have changed since a chosen period.
     let change = Memo::new(move |_| {
         let change = edge.and_then(edge_costs::suggested_change)?;
         (period.get() == Period::Newest).then(|| (map_link(&change), change_text(&change)))
     });
-    let failures = move || {
-        has_failed
-            .get()
-            .then(|| view! { <a class="btn small" href=traces(Some("error"))>"Failed traces"</a> })
-    };
     let change = move || {
         change
             .get()
@@ -226,7 +222,7 @@ fn links(edge: Memo<Option<EdgeCost>>, period: Memo<Period>) -> AnyView {
     };
     view! {
         <p class="small soft interface-words">{interface}</p>
-        <p class="buttons"><a class="btn small" data-action="edge-traces" href=traces(None)>"Traces of this edge"</a>{failures}{change}</p>
+        <p class="buttons"><a class="btn small" data-action="edge-traces" href=traces>"Traces of this edge"</a>{failures}{change}</p>
     }
     .into_any()
 }

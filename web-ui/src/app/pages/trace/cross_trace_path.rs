@@ -8,9 +8,11 @@ use leptos::task::spawn_local;
 use super::chart::class;
 use super::state::TraceState;
 use crate::app::api;
+use crate::app::components::prose;
 use crate::app::optional::OptionalSignal;
 use crate::format;
 use crate::route::Route;
+use crate::waterfall::titles::{mark, path_title};
 
 const WIDTH: f64 = 1_000.0;
 const LEG_HEIGHT: f64 = 34.0;
@@ -50,12 +52,17 @@ fn drawing(state: TraceState, path: &TracePath) -> AnyView {
         .map(|(at, leg)| bar(leg, at, x))
         .collect();
     let names: Vec<_> = path.legs.iter().map(|leg| name(state, leg)).collect();
+    let reason = path
+        .reason
+        .as_ref()
+        .map(|text| view! { <p class="small bad">{prose::with_code(text)}</p> });
     let more = path
         .is_cut
         .then(|| view! { <p class="small soft">"Not all are shown."</p> });
     view! {
         <section class="card journey" data-journey=path.legs.len().to_string()>
-            <div class="card-head"><h2>{sentence(path)}</h2></div>
+            <div class="card-head"><h2>{path_title(path)}</h2></div>
+            {reason}
             <div class="journey-lanes">
                 <div class="journey-names">{names}</div>
                 <svg class="journey-time" viewBox=format!("0 0 {WIDTH} {height}") preserveAspectRatio="none" height=height aria-hidden="true">{legs}</svg>
@@ -66,28 +73,6 @@ fn drawing(state: TraceState, path: &TracePath) -> AnyView {
     .into_any()
 }
 
-/// Returns the summary: `Everything finished after 240 ms; the queues delivered 46.3 ms later`.
-fn sentence(path: &TracePath) -> String {
-    let critical: Vec<&PathSegment> = path.legs.iter().filter(|leg| leg.is_critical).collect();
-    let waited: u64 = path
-        .legs
-        .iter()
-        .filter(|leg| leg.is_critical)
-        .filter_map(|leg| leg.from.map(|from| leg.start_ns.saturating_sub(from.sent_ns)))
-        .sum();
-    match critical.len() {
-        0 | 1 => format!(
-            "Everything finished after {}; queued work was done before the request ended",
-            format::duration(path.end_ns)
-        ),
-        _ => format!(
-            "Everything finished after {}; the queues delivered {}",
-            format::duration(path.end_ns),
-            format::queue_delay(waited)
-        ),
-    }
-}
-
 fn name(state: TraceState, leg: &PathSegment) -> AnyView {
     let text = match leg.from {
         Some(from) => format!(
@@ -96,10 +81,11 @@ fn name(state: TraceState, leg: &PathSegment) -> AnyView {
         ),
         None => format::duration(leg.end_ns.saturating_sub(leg.start_ns)),
     };
+    let text = mark(leg.outcome).map_or_else(|| text.clone(), |outcome| format!("{text}, {outcome}"));
     let here = leg.trace_id == state.id;
     let current = here.then_some("true");
     view! {
-        <a class="journey-name" class:failing=(leg.errors > 0) aria-current=current href=Route::Trace(leg.trace_id, None).path()>
+        <a class="journey-name" class:failing=leg.outcome.is_failure() aria-current=current href=Route::Trace(leg.trace_id, None).path()>
             <i class=format!("dot {}", class(leg.handler.as_str())) aria-hidden="true"></i>
             <span class="journey-word">{leg.name.clone()}</span>
             <span class="num faint small">{text}</span>

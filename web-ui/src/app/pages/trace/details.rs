@@ -229,7 +229,8 @@ fn no_steps_card(span: &Span, callee: &HandlerName) -> AnyView {
         _ if span.is_unsampled() => {
             "The trace was not sampled. It has only what failed or was slow, without step timings."
         }
-        (SpanStatus::Failed { .. }, _) => "The call failed early, so no step timings were recorded.",
+        (SpanStatus::Failed { .. }, true) => "The call got no reply, and only a reply has the step timings.",
+        (SpanStatus::Failed { .. }, false) => "It has failed, so it has no step timings.",
         (_, true) => "Only calls between handlers in Cleave have step timings.",
         _ => "Not a call between handlers, so there are no steps.",
     };
@@ -277,7 +278,7 @@ fn facts(title: &'static str, own: &SpanRow) -> AnyView {
     let mut rows = vec![
         fact("span", span.span_id.to_string()),
         fact("name", span.name.to_string()),
-        fact("status", status(&span.status)),
+        fact("outcome", outcome(own)),
         fact("duration", format::duration(span.duration_ns)),
         fact("self time", format::duration(own.self_ns)),
         fact("node", span.node.to_string()),
@@ -355,10 +356,10 @@ fn logs(spans: &[&SpanRow]) -> AnyView {
     .into_any()
 }
 
-fn status(status: &SpanStatus) -> String {
-    match status {
-        SpanStatus::Ok => "ok".to_owned(),
-        SpanStatus::Err => "returned an error".to_owned(),
-        SpanStatus::Failed { code, message } => format!("{code}: {message}"),
+fn outcome(row: &SpanRow) -> String {
+    let label = row.outcome.label();
+    match row.span.reason() {
+        Some(reason) => format!("{label}: {reason}"),
+        None => label.to_owned(),
     }
 }

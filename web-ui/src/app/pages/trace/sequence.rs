@@ -15,6 +15,7 @@ use crate::format;
 use crate::labs::film::received_values;
 use crate::waterfall::row_cache::{RowCache, RowRef};
 use crate::waterfall::sequence::{Message, Sequence, sequence};
+use crate::waterfall::titles::mark;
 
 /// Maximum number of calls in the diagram.
 const CALLS_MAX: usize = 48;
@@ -54,7 +55,7 @@ pub fn view(state: TraceState) -> AnyView {
         spawn_local(async move {
             let response = api::fetch(&path).await;
             let journal = if has_labs { journal(state).await } else { Vec::new() };
-            let response = response.map(|rows| draw(state, rows, &journal));
+            let response = response.map(|rows| draw(rows, &journal));
             drawing.try_set(response.into());
         });
     });
@@ -83,27 +84,15 @@ async fn journal(state: TraceState) -> Vec<LogLine> {
 }
 
 /// Builds the diagram. That of a lab shows its protocol: messages with their values, and no calls of `state`.
-fn draw(state: TraceState, response: Rows, journal: &[LogLine]) -> SequenceView {
+fn draw(response: Rows, journal: &[LogLine]) -> SequenceView {
     let servers: Vec<_> = response.rows.iter().map(|row| row.server).collect();
     let total = response.total;
     let spans = response.rows.iter().map(|row| row.key.span).collect();
     let mut cache = RowCache::default();
     cache.insert(0, response);
-    let consumer_node = |span| {
-        state.head.try_with_untracked(|head| {
-            let mut links = head.ready()?.linked.iter();
-            links
-                .find(|link| link.here == span && link.follows)
-                .map(|link| link.node.to_string())
-        })?
-    };
     let is_drawn = |row: &RowRef<'_>| journal.is_empty() || row.handler() != "state";
     let hidden = cache.all().filter(|(_, row)| !is_drawn(row)).count() as u64;
-    let mut drawn = sequence(
-        cache.all().filter(|(_, row)| is_drawn(row)),
-        consumer_node,
-        CALLS_MAX,
-    );
+    let mut drawn = sequence(cache.all().filter(|(_, row)| is_drawn(row)), CALLS_MAX);
     for call in drawn.messages.iter_mut().filter(|message| !message.reply) {
         let server = servers.get(call.row as usize).copied().flatten();
         let first = journal.iter().find(|line| Some(line.record.span_id) == server);
@@ -180,7 +169,7 @@ fn arrow(
         ("seq-reply", message.reply),
         ("seq-crosses", message.is_between_nodes),
         ("seq-queued", message.queued),
-        ("seq-failed", message.failed),
+        ("seq-failed", message.outcome.is_failure()),
     ] {
         if is_so {
             classes.push(' ');
@@ -205,7 +194,11 @@ fn arrow(
         tip_x + back,
         tip_y + 4.0
     );
-    let label = format::shortened(&message.label, 30);
+    let mut label = format::shortened(&message.label, 30);
+    // The outcome is on the reply, unless the call has none.
+    if let Some(outcome) = mark(message.outcome).filter(|_| message.reply || message.queued || own) {
+        label = format!("{label}, {outcome}");
+    }
     let text = if message.reply { label } else { format!("{}  {label}", message.number) };
     let middle = if own { from + 32.0 } else { (from + to) / 2.0 };
     let anchor = if own { "start" } else { "middle" };

@@ -195,7 +195,7 @@ impl VirtualList {
         };
         let label = format!("Compare {}", trace.name);
         let inner = cells(&trace, longest);
-        let failing = trace.errors > 0 || trace.error.is_some();
+        let failing = trace.notable_outcome().is_failure();
         let is_chosen = move || {
             traces
                 .selected

@@ -19,7 +19,7 @@ pub const COLUMNS: [Column<'static>; 9] = [
     Column::new(
         "trace",
         "",
-        "The name of the root span, and the error if a span failed.",
+        "The name of the root span, and the outcome unless everything succeeded.",
     ),
     Column::new(
         "status",
@@ -56,7 +56,7 @@ pub const COLUMNS: [Column<'static>; 9] = [
 
 /// Returns a row for short tables.
 pub fn summary_row(trace: &TraceSummary, longest: Memo<u64>) -> AnyView {
-    let failing = trace.errors > 0 || trace.error.is_some();
+    let failing = trace.notable_outcome().is_failure();
     view! {
         <tr class:failing=failing data-trace=trace.trace_id.to_string()>{cells(trace, longest)}</tr>
     }
@@ -76,7 +76,7 @@ pub fn cells(trace: &TraceSummary, longest: Memo<u64>) -> AnyView {
     let (ended, fraction) = ended.split_at_checked(8).unwrap_or((&ended, ""));
     let ended = ended.to_owned();
     let fraction = fraction.to_owned();
-    let failed = trace.errors > 0 || trace.error.is_some();
+    let failed = trace.notable_outcome().is_failure();
     let is_server_error = trace.http_status.is_some_and(|status| status >= 500);
     let error_note = error_text(trace)
         .map(|text| view! { <span class="row-error" title=text.clone()>{text.clone()}</span> });
@@ -112,18 +112,13 @@ pub fn cells(trace: &TraceSummary, longest: Memo<u64>) -> AnyView {
     .into_any()
 }
 
-/// Returns the error of a trace, the number of its failed spans, or a note about a returned error.
+/// Returns the outcome of a trace with the error of its root, unless everything has succeeded.
 fn error_text(trace: &TraceSummary) -> Option<String> {
-    match (&trace.error, trace.errors) {
-        (Some(error), _) => Some(cleave_protocol::readable::readable(error)),
-        (None, 0) => trace
-            .has_returned_error
-            .then(|| "a function returned an error".to_owned()),
-        (None, errors) => Some(format!(
-            "{} failed",
-            format::plural(errors.into(), "span", "spans")
-        )),
-    }
+    let outcome = trace.describe_outcome()?;
+    Some(match &trace.error {
+        Some(error) => format!("{outcome}, {}", cleave_protocol::readable::readable(error)),
+        None => outcome,
+    })
 }
 
 /// Returns the badge of an incomplete trace.

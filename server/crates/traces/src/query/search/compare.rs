@@ -86,6 +86,7 @@ pub(super) fn compare_trace(
             let status = root.and_then(|at| STATUSES.get(usize::from(columns.status(at))));
             status.map_or_else(|| holds_if_missing(op, value), |status| text(status))
         }
+        Column::TraceId => text(&columns.trace_id.to_string()),
         Column::TraceDuration => number(facts.duration_ns),
         Column::TraceSpans => number(facts.spans.into()),
         Column::TraceErrors => number(facts.errors.into()),

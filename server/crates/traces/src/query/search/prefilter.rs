@@ -1,5 +1,7 @@
 //! Conditions that a whole trace must meet if a query can match in it. Other traces need not be read.
 
+use cleave_protocol::TraceId;
+
 use crate::query::{Column, Condition, Field, Literal, Op, Query, SetOp};
 
 /// Conditions that are checked in SQL, with the tables `traces` and `parts`.
@@ -12,6 +14,8 @@ pub(crate) struct Prefilter {
     /// The trace must have a failed span.
     pub(crate) has_failed: bool,
     pub(crate) placement: Option<&'static str>,
+    /// Lowest and highest id of the trace.
+    pub(crate) trace_ids: Option<(TraceId, TraceId)>,
 }
 
 /// Derives the prefilter of a query.
@@ -75,11 +79,27 @@ fn add_condition(condition: &Condition, prefilter: &mut Prefilter) {
             | (Column::TraceErrors, Op::AtLeast, Literal::Int(1..)) => {
                 prefilter.has_failed = true;
             }
+            (Column::TraceId, Op::Equal, Literal::Text(id)) => prefilter.trace_ids = ids_beginning_with(id),
+            (Column::TraceId, Op::Like, Literal::Text(pattern)) => {
+                prefilter.trace_ids = pattern.strip_suffix('*').and_then(ids_beginning_with);
+            }
             (Column::Placement, Op::Equal, Literal::Keyword(word)) => prefilter.placement = Some(word),
             _ => {}
         },
         Condition::All | Condition::Not(_) | Condition::Or(..) | Condition::Compare(..) => {}
     }
+}
+
+/// Returns the lowest and the highest id with these first digits, or `None` if the text is something else.
+fn ids_beginning_with(digits: &str) -> Option<(TraceId, TraceId)> {
+    let is_start = digits.len() <= 32 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let id = |digits: String| {
+        u128::from_str_radix(&digits, 16)
+            .ok()
+            .filter(|_| is_start)
+            .map(TraceId)
+    };
+    id(format!("{digits:0<32}")).zip(id(format!("{digits:f<32}")))
 }
 
 #[cfg(test)]
@@ -99,6 +119,7 @@ mod tests {
                 min_ns: 5_000_000,
                 has_failed: true,
                 placement: Some("apart"),
+                trace_ids: None,
             }
         );
         for text in [

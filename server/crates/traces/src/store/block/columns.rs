@@ -5,11 +5,12 @@
 
 use cleave_call::telemetry::fields;
 use cleave_protocol::span::Stages;
-use cleave_protocol::{Span, SpanKind, SpanStatus, Transport};
+use cleave_protocol::{Outcome, Span, SpanKind, SpanStatus, Transport};
 
 use super::bytes::{CorruptBlock, Dictionary, Reader};
 use super::details::is_interned;
 use super::encoding::{Byte, Difference, Encoding, Fixed, Number, Reference, span_columns};
+use crate::store::outcome;
 
 span_columns! {
     |span, names|
@@ -34,6 +35,13 @@ span_columns! {
             edge = span.text_attribute(fields::EDGE).map(AsRef::as_ref);
             placement = span.text_attribute(fields::PLACEMENT).map(AsRef::as_ref);
         }
+    }
+    version 2 {
+        values {
+            /// The outcome, which [`Columns::outcome`] decodes.
+            outcome_number: u8, Byte = outcome::to_number(span.outcome());
+        }
+        strings {}
     }
 }
 
@@ -100,6 +108,12 @@ impl Columns {
     /// Returns true if the callee returned an `err`.
     pub(crate) fn has_returned_error(&self, at: usize) -> bool {
         self.status(at) == ERR
+    }
+
+    /// Returns how the operation has ended.
+    pub(crate) fn outcome(&self, at: usize) -> Outcome {
+        let number = Some(self.outcome_number[at]);
+        outcome::from_stored(number, self.has_failed(at), self.has_returned_error(at))
     }
 
     /// Returns the fault of the first invalid kind or status.

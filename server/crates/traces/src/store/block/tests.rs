@@ -100,6 +100,10 @@ fn blocks_of_version_1_stay_the_same_and_readable() {
     assert!(head[1..].starts_with(&stored_head[1..]), "{head:02x?}");
     assert_eq!(details, stored_details);
     assert_eq!(unpack_spans(&stored_head, &stored_details).unwrap(), spans);
+
+    let stored = Head::read(&stored_head).unwrap();
+    let outcomes = [0, 1, 2].map(|at| stored.outcome(at));
+    assert_eq!(outcomes, spans.each_ref().map(Span::outcome));
 }
 
 fn from_hex(text: &str) -> Vec<u8> {

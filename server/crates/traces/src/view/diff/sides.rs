@@ -42,6 +42,9 @@ impl Traces {
             })
             .await?;
         side.is_cut = page.next.is_some();
+        let found = page.items.len();
+        let found_failed = page.items.iter().filter(|summary| summary.errors > 0).count();
+
         // A request without a placement, or with an unsampled call, was kept only for being slow or failed. It would
         // distort the usual ones.
         if page.items.iter().any(|summary| !summary.placement.is_empty()) {
@@ -78,6 +81,9 @@ impl Traces {
         if side.traces.is_empty() {
             return Err(fault("query that matches a trace"));
         }
+
+        let failed = side.traces.iter().filter(|trace| trace.has_failed).count();
+        side.left_out = (found - side.traces.len(), found_failed - failed);
         Ok(side)
     }
 }

@@ -59,6 +59,7 @@ fn single_trace_side(spans: &[Span]) -> Side {
     Side {
         traces: vec![member(spans, "together")],
         is_cut: false,
+        left_out: (0, 0),
     }
 }
 
@@ -131,6 +132,7 @@ fn side_with_payment_ns(count: u64, payment: u64, apart: bool) -> Side {
     Side {
         traces: members.collect(),
         is_cut: false,
+        left_out: (0, 0),
     }
 }
 
@@ -192,6 +194,7 @@ fn requests_for_different_products_share_their_rows() {
         Side {
             traces: products.map(trace).into(),
             is_cut: false,
+            left_out: (0, 0),
         }
     };
     let diff = diff(

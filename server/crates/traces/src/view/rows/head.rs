@@ -2,10 +2,14 @@
 
 use std::collections::HashMap;
 
+use cleave_protocol::api::rows::{Activity, PathShare};
+use cleave_protocol::outcome::RETRY_PAUSE;
+use cleave_protocol::{SpanKind, Transport};
+
+use super::QUEUE;
 use super::layout::TraceLayout;
 use crate::store::span_columns::NONE;
 use crate::store::summary::INGRESS;
-use cleave_protocol::{SpanKind, Transport};
 
 /// Maximum number of handlers in the result.
 const SHARES_MAX: usize = 64;
@@ -15,8 +19,8 @@ const CALLS_MAX: usize = 64;
 /// Shares of the critical path.
 #[derive(Debug, Default)]
 pub(crate) struct PathShares {
-    /// Name and time of each handler and external callee, the largest share first.
-    pub(crate) handlers: Vec<(String, u64)>,
+    /// Shares of the handlers and external callees, the largest first. They lack the waits for an instance.
+    pub(crate) handlers: Vec<PathShare>,
     /// Time in ns that remote calls spend outside their callee.
     pub(crate) travel_ns: u64,
     /// Calls of the first handler with their time on the path, the longest first.
@@ -26,37 +30,35 @@ pub(crate) struct PathShares {
 impl TraceLayout {
     /// Returns the shares of handlers and transports in the critical path.
     pub(crate) fn critical_path_shares(&self) -> PathShares {
-        let Self { columns, table, .. } = self;
+        let columns = &self.columns;
         let mut by_span: HashMap<usize, u64> = HashMap::new();
         for segment in &self.critical_path {
             *by_span.entry(segment.span as usize).or_default() += segment.end - segment.start;
         }
-        let mut by_handler: HashMap<&str, u64> = HashMap::new();
+        let mut by_handler: HashMap<(&str, Activity), u64> = HashMap::new();
         let mut travel_ns = 0;
         for (&at, ns) in &by_span {
-            let row = table.row_of[at];
-            let is_client = columns.kind(at) == SpanKind::Client;
-            // The own time of a client span is a wait for the network or for the callee.
-            *match columns.transport(at) {
-                Some(Transport::Queue) if columns.kind(at) != SpanKind::Consumer => {
-                    by_handler.entry("queue").or_default()
-                }
-                Some(transport) if is_client && transport.is_between_nodes() => &mut travel_ns,
-                None if is_client && table.server(row).is_some() => &mut travel_ns,
-                _ => by_handler
-                    .entry(columns.text(table.handler(columns, row)))
-                    .or_default(),
-            } += ns;
+            match self.own_activity(at) {
+                Some(activity) => *by_handler.entry(activity).or_default() += ns,
+                None => travel_ns += ns,
+            }
         }
-        let mut handlers: Vec<_> = by_handler
-            .into_iter()
-            .map(|(name, ns)| (name.to_owned(), ns))
-            .collect();
-        handlers.sort_by(|a, b| (b.1, &a.0).cmp(&(a.1, &b.0)));
+        let shares = by_handler.into_iter().map(|((handler, activity), ns)| PathShare {
+            handler: handler.to_owned(),
+            activity,
+            ns,
+            wait_ns: 0,
+        });
+        let mut handlers = Vec::from_iter(shares);
+        handlers.sort_by(|a, b| (b.ns, &a.handler, a.activity).cmp(&(a.ns, &b.handler, b.activity)));
         handlers.truncate(SHARES_MAX);
         let mut longest = Vec::from_iter(by_span);
         longest.retain(|(at, _)| {
-            columns.kind(*at) == SpanKind::Server && columns.text(columns.handler[*at]) == handlers[0].0
+            columns.kind(*at) == SpanKind::Server
+                && self.own_activity(*at)
+                    == handlers
+                        .first()
+                        .map(|first| (first.handler.as_str(), first.activity))
         });
         longest.sort_by_key(|(at, ns)| (std::cmp::Reverse(*ns), *at));
         longest.truncate(CALLS_MAX);
@@ -65,6 +67,28 @@ impl TraceLayout {
             travel_ns,
             longest,
         }
+    }
+
+    /// Returns who has spent the self time of a span, and on what. Returns `None` for the way between two nodes.
+    fn own_activity(&self, at: usize) -> Option<(&str, Activity)> {
+        let Self { columns, table, .. } = self;
+        let row = table.row_of[at];
+        let handler = columns.text(table.handler(columns, row));
+        let has_callee_span = table.server(row).is_some();
+
+        let activity = match (columns.kind(at), columns.transport(at)) {
+            (SpanKind::Consumer, Some(Transport::Queue)) => Activity::Delivering,
+            (_, Some(Transport::Queue)) => return Some((QUEUE, Activity::Sending)),
+            (SpanKind::Internal, _) if columns.text(columns.name[at]) == RETRY_PAUSE => Activity::Pausing,
+            (SpanKind::Client, Some(Transport::External)) => Activity::Work,
+            // The time can be that of the network or of the callee.
+            (SpanKind::Client, Some(_)) if columns.has_failed(at) && !has_callee_span => Activity::Unanswered,
+            (SpanKind::Client, Some(transport)) if transport.is_between_nodes() => return None,
+            (SpanKind::Client, None) if has_callee_span => return None,
+            _ if handler == QUEUE => Activity::Sending,
+            _ => Activity::Work,
+        };
+        Some((handler, activity))
     }
 
     /// Returns the deepest failed span.
@@ -78,13 +102,16 @@ impl TraceLayout {
     pub(crate) fn highlighted_row(&self) -> Option<u32> {
         let table = &self.table;
         let rows = || 0..table.len() as u32;
+        // A returned error can be the reason why a request or a message has failed.
+        let has_failure = self.deepest_failure().is_some();
         let failed = rows()
             .filter(|row| {
                 table.parent[*row as usize] != NONE
                     && table.repeats(*row).is_none()
-                    && table.has_failed(&self.columns, *row)
+                    && has_failure
+                    && !table.outcome(&self.columns, *row).is_success()
             })
-            .max_by_key(|row| table.depth[*row as usize]);
+            .max_by_key(|row| (table.has_failed(&self.columns, *row), table.depth[*row as usize]));
         if failed.is_some() {
             return failed;
         }

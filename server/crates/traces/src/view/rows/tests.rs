@@ -102,6 +102,8 @@ fn slowest_call_is_highlighted_and_named_also_if_it_is_queued() {
         follows: true,
         handler: HandlerName::queue(),
         node: NodeName::home(),
+        callee_node: None,
+        outcome: cleave_protocol::Outcome::Succeeded,
         errors: 0,
     };
     let view = View::from_query(&RowsQuery::default()).unwrap();
@@ -109,8 +111,12 @@ fn slowest_call_is_highlighted_and_named_also_if_it_is_queued() {
     assert_eq!((row.outer, row.later.unwrap().wait_ns), ((4, 408), 9));
     let shares = layout.critical_path_shares();
     assert_eq!(
-        (&shares.handlers[0], shares.travel_ns),
-        (&("queue".to_owned(), 404), 2)
+        (
+            shares.handlers[0].handler.as_str(),
+            shares.handlers[0].ns,
+            shares.travel_ns
+        ),
+        ("queue", 404, 2)
     );
 }
 

@@ -10,7 +10,7 @@ use cleave_protocol::api::rows::{
 };
 use cleave_protocol::api::traces::LinkedTrace;
 use cleave_protocol::format::short_name;
-use cleave_protocol::{SpanId, SpanKind};
+use cleave_protocol::{NodeName, SpanId, SpanKind};
 
 use super::layout::{TraceLayout, VisibleRows};
 use super::{FoldState, View};
@@ -46,6 +46,13 @@ impl ResponseStrings {
             self.strings.push(text);
             u32::try_from(self.strings.len() - 1).unwrap_or(NONE)
         })
+    }
+
+    /// Adds a string that is not one of the span columns, and returns its index.
+    fn add(&mut self, text: &str) -> u32 {
+        self.bytes += text.len() + 4;
+        self.strings.push(text.to_owned());
+        u32::try_from(self.strings.len() - 1).unwrap_or(NONE)
     }
 }
 
@@ -140,7 +147,14 @@ impl RowEncoder<'_> {
         let span = table.span[row as usize];
         let at = span as usize;
         let moved_ns = |span: u32| tree.moved_ns(columns, span as usize);
+        let spans = || std::iter::once(span).chain(table.server(row));
+        let later = spans().find_map(|span| self.consumer(span as usize));
+        let outcome = table.outcome(columns, row);
         self.bytes += TraceRow::JSON_BYTES;
+        if !outcome.is_success() || later.is_some_and(|later| !later.outcome.is_success()) {
+            self.bytes += TraceRow::OUTCOME_BYTES;
+        }
+
         TraceRow {
             key: table.key(columns, row),
             server: table
@@ -149,7 +163,7 @@ impl RowEncoder<'_> {
             handler: self
                 .strings
                 .intern(self.layout, table.handler(columns, row), false),
-            node: self.strings.intern(self.layout, table.node(columns, row), false),
+            node: self.encode_node(row),
             label: self.strings.intern(self.layout, table.name(columns, row), true),
             depth: table.depth[row as usize],
             below: table.descendant_count[row as usize],
@@ -159,23 +173,38 @@ impl RowEncoder<'_> {
             inner: table.inner(tree, row),
             moved_ns: table.server(row).and_then(moved_ns).or_else(|| moved_ns(span)),
             bar: table.bar(columns, row),
+            outcome,
+            // It is in the details of the spans, which the caller reads.
+            reason: None,
             failed: table.has_failed(columns, row),
             orphan: columns.parent[at] != 0
                 && tree.parent[at] == NONE
                 && (tree.root != Some(at) || tree.orphans > 0),
             repeats: self.encode_repeats(row),
-            later: self
-                .consumer(at)
-                .or_else(|| self.consumer(table.server(row)? as usize)),
+            later,
         }
+    }
+
+    /// Returns the node that did the work. Only the trace of its delivery knows that of a queued call.
+    fn encode_node(&mut self, row: u32) -> u32 {
+        let TraceLayout { columns, table, .. } = self.layout;
+        if !table.runs_later(columns, row) {
+            return self.strings.intern(self.layout, table.node(columns, row), false);
+        }
+
+        let is_delivery =
+            |link: &&LinkedTrace| link.follows && self.layout.row_of_span(link.here.0) == Some(row);
+        let mut deliveries = self.linked.iter().rev().filter(is_delivery);
+        let node = deliveries.find_map(|link| link.callee_node.as_ref());
+        self.strings.add(node.map_or("", NodeName::as_str))
     }
 
     /// Returns the consumer of the message that a span has sent, in another trace or in this one.
     fn consumer(&self, at: usize) -> Option<ConsumerTrace> {
         let TraceLayout { columns, tree, .. } = self.layout;
         let is_next = |link: &&LinkedTrace| link.follows && link.here.0 == columns.id[at];
-        let (trace_id, wait_ns) = match self.linked.iter().rfind(is_next) {
-            Some(link) => (link.trace_id, link.wait_ns),
+        let (trace_id, wait_ns, outcome) = match self.linked.iter().rfind(is_next) {
+            Some(link) => (link.trace_id, link.wait_ns, link.outcome),
             None => {
                 let first = *tree.children(at).first()? as usize;
                 if columns.kind(at) != SpanKind::Producer || columns.kind(first) != SpanKind::Consumer {
@@ -184,10 +213,15 @@ impl RowEncoder<'_> {
                 (
                     columns.trace_id,
                     tree.offset_ns[first].saturating_sub(tree.end_ns(at)),
+                    columns.outcome(first),
                 )
             }
         };
-        Some(ConsumerTrace { trace_id, wait_ns })
+        Some(ConsumerTrace {
+            trace_id,
+            wait_ns,
+            outcome,
+        })
     }
 
     fn encode_repeats(&mut self, row: u32) -> Option<RowRepeats> {

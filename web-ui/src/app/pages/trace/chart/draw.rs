@@ -1,6 +1,7 @@
 //! Drawing of the waterfall: axis, grid, bars, labels and the critical path.
 
 use cleave_protocol::api::rows::RowBar;
+use cleave_protocol::readable::readable;
 
 use super::canvas::{CHAR_WIDTH, Canvas, TextStyle};
 use super::colours::Colours;
@@ -17,6 +18,8 @@ const TICK_SPACING_MIN: f64 = 105.0;
 const BAR_MIN: f64 = 3.0;
 /// Opacity of repeated calls that share a row.
 const REPEATS_OPACITY: f64 = 0.36;
+/// Maximum length of a reason beside its bar. The tooltip and the details have more.
+const REASON_CHARS_MAX: usize = 48;
 
 /// Returns the ticks that fit the width.
 fn axis_ticks(zoom: Zoom, width: f64) -> Vec<f64> {
@@ -129,13 +132,13 @@ impl RowPainter<'_> {
         pen.alpha(1.0);
         let inner = row.inner.map_or(outer, |inner| self.bar_extent(inner));
         let fill = match row.bar {
-            _ if row.failed => &colours.error,
+            _ if row_ref.outcome().is_failure() => &colours.error,
             RowBar::Queued => &colours.queue,
             _ => &self.hue,
         };
         pen.fill(fill);
         pen.bar(inner.0, self.y + 9.0, inner.1, 15.0, 4.0);
-        if row.failed && inner.1 > 8.0 {
+        if !row_ref.outcome().is_success() && inner.1 > 8.0 {
             pen.alpha(0.45);
             pen.hatch(inner.0, self.y + 9.0, inner.1, 15.0, &colours.surface);
             pen.alpha(1.0);
@@ -146,6 +149,9 @@ impl RowPainter<'_> {
         }
         if row.moved_ns.is_some() {
             text += ", clock corrected";
+        }
+        if let Some(reason) = &row.reason {
+            text += &format!(" · {}", format::shortened(&readable(reason), REASON_CHARS_MAX));
         }
         self.draw_label(text, (outer, inner), (colours, fill, 1.0));
     }

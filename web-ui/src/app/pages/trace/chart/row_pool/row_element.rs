@@ -8,6 +8,7 @@ use super::super::class;
 use super::{set_attribute, set_or_remove_attribute};
 use crate::format;
 use crate::waterfall::row_cache::RowRef;
+use crate::waterfall::titles::mark;
 
 /// Text node that is written only when the text changes.
 struct TextNode {
@@ -21,7 +22,8 @@ pub struct RowElement {
     indent: HtmlElement,
     handler: TextNode,
     label: (HtmlElement, TextNode),
-    times: TextNode,
+    /// Number of repeated calls, or the outcome of a single one.
+    badge: TextNode,
     fold_toggle: (HtmlElement, TextNode),
     node: TextNode,
     figure: TextNode,
@@ -71,7 +73,7 @@ impl RowElement {
         let words = append_element(&name, "span", "wf-words")?;
         let handler = TextNode::append_to(&append_element(&words, "b", "")?)?;
         let label = append_element(&words, "span", "soft wf-label")?;
-        let times = TextNode::append_to(&append_element(&name, "span", "wf-times num")?)?;
+        let badge = TextNode::append_to(&append_element(&name, "span", "wf-times num")?)?;
         let toggle = append_element(&name, "button", "twist")?;
         let node = append_element(&row, "span", "wf-node num faint")?;
         let lane = append_element(&row, "span", "wf-lane")?;
@@ -90,7 +92,7 @@ impl RowElement {
             indent,
             handler,
             label: (label.clone(), TextNode::append_to(&label)?),
-            times,
+            badge,
             fold_toggle: (toggle.clone(), TextNode::append_to(&toggle)?),
             node: TextNode::append_to(&node)?,
             figure,
@@ -124,6 +126,7 @@ impl RowElement {
             "data-span",
             "data-handler",
             "data-node",
+            "data-outcome",
             "data-repeats",
             "aria-expanded",
         ] {
@@ -131,7 +134,7 @@ impl RowElement {
         }
         for part in [
             &mut self.handler,
-            &mut self.times,
+            &mut self.badge,
             &mut self.node,
             &mut self.figure,
         ] {
@@ -160,7 +163,7 @@ impl RowElement {
         for (name, is_so) in [
             ("chosen", is_chosen),
             ("cursor", is_cursor),
-            ("failing", row.failed),
+            ("failing", row_ref.outcome().is_failure()),
             ("repeats", row.repeats.is_some()),
             ("orphan", row.orphan),
         ] {
@@ -180,6 +183,7 @@ impl RowElement {
         );
         set_attribute(&self.row, "data-handler", row_ref.handler());
         set_attribute(&self.row, "data-node", row_ref.node());
+        set_attribute(&self.row, "data-outcome", row_ref.outcome().as_str());
         set_attribute(&self.row, "aria-rowindex", &(place + 1).to_string());
         set_attribute(&self.row, "aria-level", &(row.depth + 1).to_string());
         set_attribute(
@@ -201,7 +205,8 @@ impl RowElement {
             set_attribute(label, "title", row_ref.label());
         }
         let times = count.map(|count| format!("× {}", format::count(count)));
-        self.times.set_text(times.as_deref().unwrap_or_default());
+        let badge = times.as_deref().or_else(|| mark(row_ref.outcome()));
+        self.badge.set_text(badge.unwrap_or_default());
         self.node.set_text(row_ref.node());
         self.figure.set_text(&row_ref.description());
         self.update_fold_toggle(row.folded, row.below);

@@ -1,0 +1,131 @@
+//! Titles of a trace and of its path through queues. They put the outcomes of the server into words.
+
+use cleave_protocol::Outcome;
+use cleave_protocol::api::path::TracePath;
+use cleave_protocol::api::traces::TraceSummary;
+
+use crate::format;
+
+/// Returns the title of a trace: `POST /cart/checkout, 9.42 ms`, with its outcome unless everything has succeeded.
+pub fn trace_title(summary: &TraceSummary) -> String {
+    let (name, duration) = (&summary.name, format::duration(summary.duration_ns));
+    let status = summary.http_status.filter(|status| *status >= 400);
+    let request = match (status, summary.outcome) {
+        (Some(status), _) => format!("{name} returned {status} after {duration}"),
+        (None, Outcome::Failed) => format!("{name} failed after {duration}"),
+        (None, _) => format!("{name}, {duration}"),
+    };
+
+    let is_told = summary.outcome == Outcome::Failed;
+    match summary.describe_outcome().filter(|_| !is_told) {
+        Some(outcome) => format!("{request}, {outcome}"),
+        None => request,
+    }
+}
+
+/// Returns what became of the messages of a request: `Everything finished after 240 ms; the queues delivered 46.3 ms
+/// later`.
+pub fn path_title(path: &TracePath) -> String {
+    let end = format::duration(path.end_ns);
+    match path.outcome {
+        Outcome::Succeeded => {}
+        Outcome::Dead => return format!("A message is dead after {end}"),
+        Outcome::Retried => {
+            return "Not finished: an attempt has failed, and its message is retried".to_owned();
+        }
+        Outcome::ReturnedError | Outcome::Failed | Outcome::Refused | Outcome::Stopped => {
+            return format!("The last attempt of a message: {}", path.outcome.label());
+        }
+    }
+
+    let critical = path.legs.iter().filter(|leg| leg.is_critical);
+    let waits = critical.filter_map(|leg| Some(leg.start_ns.saturating_sub(leg.from?.sent_ns)));
+    let finished = if path.is_cut { "The traces below finished" } else { "Everything finished" };
+    match waits.reduce(|sum, wait| sum + wait) {
+        None => format!("{finished} after {end}; queued work was done before the request ended"),
+        Some(waited) => format!(
+            "{finished} after {end}; the queues delivered {}",
+            format::queue_delay(waited)
+        ),
+    }
+}
+
+/// Returns the label of an outcome, unless it is a success.
+pub fn mark(outcome: Outcome) -> Option<&'static str> {
+    (!outcome.is_success()).then(|| outcome.label())
+}
+
+#[cfg(test)]
+mod tests {
+    use cleave_protocol::{HandlerName, TraceId};
+
+    use super::*;
+
+    fn summary(errors: u32, error: Option<&str>) -> TraceSummary {
+        TraceSummary {
+            trace_id: TraceId(1),
+            name: "POST /cart/checkout".to_owned(),
+            handler: HandlerName::parse("frontend").unwrap(),
+            start_unix_ns: 0,
+            duration_ns: 9_420_000,
+            spans: 10,
+            outcome: if error.is_some() { Outcome::Failed } else { Outcome::Succeeded },
+            call_outcome: if errors > 0 { Outcome::Failed } else { Outcome::Succeeded },
+            errors,
+            has_returned_error: false,
+            nodes: 8,
+            handlers: Vec::new(),
+            placement: "apart".to_owned(),
+            http_status: None,
+            error: error.map(str::to_owned),
+            missing: 0,
+        }
+    }
+
+    #[test]
+    fn trace_title_shows_outcome() {
+        assert_eq!(trace_title(&summary(0, None)), "POST /cart/checkout, 9.42 ms");
+        assert_eq!(
+            trace_title(&summary(2, None)),
+            "POST /cart/checkout, 9.42 ms, a call failed"
+        );
+        assert_eq!(
+            trace_title(&summary(1, Some("x"))),
+            "POST /cart/checkout failed after 9.42 ms"
+        );
+        let bad_gateway = TraceSummary {
+            http_status: Some(502),
+            ..summary(1, Some("x"))
+        };
+        assert_eq!(
+            trace_title(&bad_gateway),
+            "POST /cart/checkout returned 502 after 9.42 ms"
+        );
+    }
+
+    #[test]
+    fn titles_name_every_outcome_but_a_success() {
+        for outcome in Outcome::ALL {
+            let trace = trace_title(&TraceSummary {
+                outcome,
+                ..summary(0, None)
+            });
+            let path = path_title(&TracePath {
+                legs: Vec::new(),
+                end_ns: 1,
+                is_cut: false,
+                outcome,
+                reason: None,
+            });
+
+            for title in [&trace, &path] {
+                assert_eq!(title.contains(outcome.label()), !outcome.is_success(), "{title}");
+            }
+            assert_eq!(
+                path.starts_with("Everything finished"),
+                outcome.is_success(),
+                "{path}"
+            );
+        }
+    }
+}
