@@ -64,6 +64,7 @@ mod names;
 mod node_choice;
 mod openapi;
 mod otlp;
+mod outcomes;
 mod packages;
 mod parts;
 mod permissions;

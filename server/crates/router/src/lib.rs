@@ -245,12 +245,14 @@ impl Router {
             history.refused_by = (0, route.version);
         }
         let chosen = route.choose(call, history.refused_by.0);
-        let (target, replica) = chosen.inspect_err(|error| {
+        let (target, replica) = chosen.map_err(|error| {
+            let error = mark_refused_delivery(call, error);
             let fields = SpanFields {
                 held: history.held.as_ref(),
                 ..SpanFields::from_call(call)
             };
-            self.record_unsent(fields, route, entered, error);
+            self.record_unsent(fields, route, entered, &error);
+            error
         })?;
         if let Some(probed) = replica.filter(|replica| replica.is_probe() && history.decision.is_none()) {
             history.decision = Some(format!("probe of {}", probed.node()).into());

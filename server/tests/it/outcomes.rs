@@ -1,0 +1,206 @@
+//! Every outcome is the same in all views of the API and on the command line, together and apart.
+
+mod views;
+
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::nodes::Node;
+use cleave_protocol::api::rows::Activity;
+use cleave_protocol::outcome::RETRY_PAUSE;
+use cleave_protocol::{Outcome, TraceId};
+use serde_json::json;
+
+use crate::support::{CommandOutput, Home, Response, card_form, cleave, wait_for};
+use views::{complete_rows, row_of};
+
+const ADS: &str = "frontend -> shop:ad/ad";
+const MAILS: &str = "checkout.email";
+
+/// A trace in which an operation has ended in a known way.
+struct Case {
+    trace: TraceId,
+    /// Label of the row of the operation.
+    label: &'static str,
+    /// A part of its reason.
+    reason: Option<&'static str>,
+}
+
+fn run(home: &Home, arguments: &[&str]) -> CommandOutput {
+    cleave(&[arguments, &["--server", &home.url()]].concat()).ok()
+}
+
+fn trace_of(response: &Response) -> TraceId {
+    let id = response.header("x-trace-id").parse();
+    id.expect("every response names its trace")
+}
+
+/// Places an order with one other value in the form.
+fn order(home: &Home, field: &str, value: &str) -> TraceId {
+    let mut visitor = home.visitor();
+    visitor.add("storm-kettle", 1);
+    let form = card_form("robin@harbour.example");
+    let form = form.map(|(name, usual)| (name, if name == field { value } else { usual }));
+    trace_of(&visitor.post("/cart/checkout", &form))
+}
+
+/// Requests a page with an ad between two lists of commands.
+fn page_between(home: &Home, before: &[&[&str]], after: &[&[&str]]) -> TraceId {
+    for arguments in before {
+        run(home, arguments);
+    }
+    let trace = trace_of(&home.visitor().get("/"));
+    for arguments in after {
+        run(home, arguments);
+    }
+    trace
+}
+
+/// Waits until the mail of an order has had this many attempts, and returns their traces.
+fn attempts(home: &Home, order: TraceId, count: usize) -> Vec<TraceId> {
+    wait_for("the attempts of the mail", || {
+        let links = complete_rows(home, order).head.expect("it was requested").linked;
+        let traces = Vec::from_iter(links.iter().map(|link| link.trace_id));
+        (traces.len() == count)
+            .then_some(traces)
+            .ok_or_else(|| format!("{links:?}"))
+    })
+}
+
+/// Causes an outcome. `undeliverable` is an order whose mail dies.
+fn cause(home: &Home, outcome: Outcome, undeliverable: TraceId) -> Case {
+    let clear: [&[&str]; 2] = [&["fault", "clear"], &["policy", "rm", ADS]];
+    let attempt = |index: usize| attempts(home, undeliverable, 3)[index];
+    let (trace, label, reason) = match outcome {
+        Outcome::Succeeded => (order(home, "", ""), "charge", None),
+        Outcome::ReturnedError => (
+            order(home, "card_year", "2020"),
+            "charge",
+            Some("the card has expired"),
+        ),
+        Outcome::Retried => (attempt(0), "process checkout.email", Some("invalid-recipient")),
+        Outcome::Dead => (attempt(2), "process checkout.email", Some("invalid-recipient")),
+        Outcome::Failed => {
+            let hang: [&[&str]; 2] = [
+                &["fault", "set", "ad", "--delay", "1m", "--for", "1h"],
+                &["policy", "set", ADS, "--timeout", "50ms"],
+            ];
+            (page_between(home, &hang, &clear), "get-ads", Some("deadline"))
+        }
+        Outcome::Refused => {
+            let refuse = ["fault", "set", "ad", "--errors", "100%", "--for", "1h"];
+            (
+                page_between(home, &[&refuse], &clear[..1]),
+                "get-ads",
+                Some("overloaded"),
+            )
+        }
+        Outcome::Stopped => {
+            let trace = page_between(
+                home,
+                &[&["handler", "stop", "ad"]],
+                &[&["handler", "start", "ad"]],
+            );
+            home.wait_serving("ad");
+            home.wait_placed(home.placement().generation);
+            (trace, "get-ads", Some("`ad` is stopped"))
+        }
+    };
+    Case { trace, label, reason }
+}
+
+#[test]
+fn every_outcome_is_the_same_in_all_views_together_and_apart() {
+    let home = Home::shop().start();
+    let apart = json!({ "mode": "groups", "groups": [["ad"], ["checkout"], ["email", "payment"]] });
+    for (round, placement) in [(1, json!({ "mode": "together" })), (2, apart)] {
+        home.place(&placement);
+        let since_ms = home
+            .api
+            .fetch(&endpoints::EDGE_COSTS.with("since", 0))
+            .now_unix_ms;
+        let undeliverable = order(&home, "email", "robin@nowhere");
+        home.wait_queue(MAILS, |queue| queue.dead == round);
+
+        let mut failed_ads = Vec::new();
+        for outcome in Outcome::ALL {
+            let case = cause(&home, outcome, undeliverable);
+            views::check(&home, &case, outcome);
+            // No call is sent along the edge to a stopped handler.
+            if matches!(outcome, Outcome::Failed | Outcome::Refused) {
+                failed_ads.push(case.trace);
+            }
+        }
+
+        views::check_failures_of_edge(&home, ("frontend", "ad"), since_ms, failed_ads);
+        check_order_of_dead_mail(&home, undeliverable);
+        check_retries_of_a_call(&home);
+    }
+}
+
+/// The request has succeeded, but its views tell what became of its message, and where that ran.
+fn check_order_of_dead_mail(home: &Home, order: TraceId) {
+    let path = home.api.fetch(&endpoints::TRACE_PATH.at(order));
+    let legs = Vec::from_iter(path.legs.iter().map(|leg| leg.outcome));
+    assert_eq!(
+        legs,
+        [
+            Outcome::Succeeded,
+            Outcome::Retried,
+            Outcome::Retried,
+            Outcome::Dead
+        ]
+    );
+    assert_eq!(path.outcome, Outcome::Dead);
+    assert!(
+        path.reason
+            .is_some_and(|reason| reason.contains("invalid-recipient"))
+    );
+
+    let rows = complete_rows(home, order);
+    let row = row_of(&rows, "send-confirmation");
+    assert_eq!(row.later.map(|later| later.outcome), Some(Outcome::Dead));
+    let nodes = home.nodes();
+    let has_email = |node: &&Node| node.handlers.iter().any(|name| name.as_str() == "email");
+    let node = nodes.iter().find(has_email).expect("the handler runs");
+    assert_eq!(rows.words[row.node as usize], node.name.as_str());
+
+    let shown = run(home, &["trace", "show", &order.to_string()]).stdout;
+    assert!(
+        shown.contains("continues as process checkout.email  dead"),
+        "{shown}"
+    );
+
+    let delivery = complete_rows(home, path.legs[3].trace_id)
+        .head
+        .expect("it was requested");
+    let activities = Vec::from_iter(delivery.shares.iter().map(|share| share.activity));
+    assert!(
+        activities.contains(&Activity::Delivering) && !activities.contains(&Activity::Sending),
+        "{activities:?}"
+    );
+}
+
+fn check_retries_of_a_call(home: &Home) {
+    let refuse: [&[&str]; 2] = [
+        &["fault", "set", "ad", "--errors", "100%", "--for", "1h"],
+        &["policy", "set", ADS, "--idempotent", "--retries", "2"],
+    ];
+    let trace = page_between(home, &refuse, &[&["fault", "clear"], &["policy", "rm", ADS]]);
+
+    let rows = complete_rows(home, trace);
+    let labelled = rows
+        .rows
+        .iter()
+        .map(|row| (rows.words[row.label as usize].as_str(), row.outcome));
+    let steps = Vec::from_iter(labelled.filter(|(label, _)| ["get-ads", RETRY_PAUSE].contains(label)));
+    let (attempt, pause) = (("get-ads", Outcome::Retried), (RETRY_PAUSE, Outcome::Succeeded));
+    assert_eq!(
+        steps,
+        [attempt, pause, attempt, pause, ("get-ads", Outcome::Refused)]
+    );
+
+    let shares = &rows.head.as_ref().expect("it was requested").shares;
+    assert!(
+        shares.iter().any(|share| share.activity == Activity::Pausing),
+        "{shares:?}"
+    );
+}
