@@ -45,8 +45,11 @@ function show(value, depth = 0) {
 
   const fields = Object.entries(value).map(([key, item]) => `${key}: ${show(item, depth + 1)}`);
   const object = fields.length > 0 ? `{ ${fields.join(", ")} }` : "";
-  if (value instanceof Error) return [String(value), value.stack?.trimEnd(), object].filter(Boolean).join("\n");
-  return object || "{}";
+  if (!(value instanceof Error)) return object || "{}";
+
+  const causes = [...(value instanceof AggregateError ? value.errors : []), ...(value.cause == null ? [] : [value.cause])];
+  const causeLines = causes.map((cause) => `Caused by: ${show(cause, depth + 1)}`);
+  return [String(value), value.stack?.trimEnd(), object, ...causeLines].filter(Boolean).join("\n");
 }
 
 /**

@@ -82,7 +82,29 @@ for (const { prototype } of [Request, Response]) {
   };
 }
 
+/** Further causes are left out. */
+const CAUSES_MAX = 8;
+
+/**
+ * Returns an error with its stack and its causes. Those of an `AggregateError` are its members.
+ * @param {unknown} error
+ * @returns {string}
+ */
+function describeError(error) {
+  const chain = [error];
+  const texts = [];
+  for (const one of chain) {
+    if (!(one instanceof Error)) {
+      texts.push(typeof one === "object" ? Object.prototype.toString.call(one) : String(one));
+      continue;
+    }
+    texts.push(`${one}\nStack:\n${one.stack?.trimEnd().replace(/^/gm, "  ")}`);
+    const causes = [...(one instanceof AggregateError ? one.errors : []), ...(one.cause == null ? [] : [one.cause])];
+    chain.push(...causes.filter((cause) => !chain.includes(cause)).slice(0, CAUSES_MAX + 1 - chain.length));
+  }
+  return texts.join("\nCaused by: ");
+}
+
 // The engine prints an error without its stack. In this form, Cleave adds it to the span of a failed request.
 const printError = console.error.bind(console);
-console.error = (...values) =>
-  printError(...values.map((value) => (value instanceof Error ? `${value}\nStack:\n${value.stack?.trimEnd()}` : value)));
+console.error = (...values) => printError(...values.map((value) => (value instanceof Error ? describeError(value) : value)));
