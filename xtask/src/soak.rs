@@ -175,7 +175,7 @@ Names (default: all):
   queries     3 comparisons of two placements, whose numbers of queries must be exact
   verdicts    20 comparisons of equal placements, of which at most 2 may have a winner (seven minutes)
   rankings    3 rankings of each of five applications with a known best cut and known CPU times; one
-              size against a real run (a quarter of an hour, on an idle machine)
+              size against a real run (twenty minutes, on an idle machine)
   websockets  4,000 idle WebSocket connections in 20 placement changes, 5 restarts and 5 new
               versions, beside busy ones. Prints their memory
   storms      1 round of examples/retry-storm, without and with policies (about a minute)

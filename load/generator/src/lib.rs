@@ -10,6 +10,7 @@ pub mod journal;
 pub mod meter;
 pub mod open_loop;
 pub mod progress;
+pub mod rate_search;
 pub mod recorder;
 pub mod session;
 pub mod stop;

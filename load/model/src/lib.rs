@@ -2,6 +2,7 @@
 
 pub mod cookies;
 pub mod mix;
+pub mod pace;
 pub mod scenario;
 pub mod schedule;
 pub mod secrets;

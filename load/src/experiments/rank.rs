@@ -4,7 +4,6 @@
 //! Then the process of each cut is killed. Only the monolith and the side of the chosen cut run on.
 
 mod cpu_time;
-mod pace;
 mod report;
 mod rounds;
 mod samples;
@@ -17,6 +16,7 @@ use cleave_common::statistics::OBSERVATIONS_MIN;
 use cleave_load_analysis::candidates::{self, CUTS_MAX};
 use cleave_load_analysis::survey::{Handlers, Survey};
 use cleave_load_generator::progress::Event;
+use cleave_load_model::pace;
 use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::{Cut, HandlerName};
 use cleave_report::format::{list, plural};

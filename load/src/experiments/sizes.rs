@@ -8,7 +8,6 @@
 //! do not count, and the same share of the requests is traced as at the named rate.
 
 mod obstacles;
-mod rates;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,11 +18,11 @@ use cleave_common::statistics::OBSERVATIONS_MIN;
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::meter::Meter;
 use cleave_load_generator::open_loop::{self, OpenLoopPlan};
+use cleave_load_generator::rate_search::{Probe, RateSearch};
 use cleave_load_model::mix;
 use cleave_load_model::schedule::Arrivals;
 use cleave_report::format::{self, significant};
 
-use self::rates::{Probe, RateSearch};
 use crate::experiments::driver::Driver;
 use crate::experiments::run::{Options, mark_stopped};
 use crate::experiments::trial::Trial;

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use cleave_load_generator::journal::{Attempt, Journal};
 use cleave_load_generator::meter::Meter;
 use cleave_load_generator::open_loop::OpenLoopPlan;
+use cleave_load_model::pace::{self, PartPlan};
 use cleave_load_model::schedule::Arrivals;
 use cleave_protocol::Cut;
 use cleave_protocol::api::experiments::Overlay;
 use futures_util::future::{join_all, try_join_all};
 
 use super::cpu_time::{CpuTime, Idle, skips_cut};
-use super::pace::{self, PartPlan};
 use super::samples::{self, Part, Samples};
 use crate::experiments::driver::Driver;
 use crate::experiments::round_meter::{RoundMeter, take_turns};

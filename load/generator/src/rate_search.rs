@@ -9,7 +9,7 @@ const STEP_SAFE: f64 = 1.5;
 
 /// What a short block has shown.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Probe {
+pub enum Probe {
     /// The side has kept up. The share is that of the machine's cores, if it is known.
     Served {
         machine_share: Option<f64>,
@@ -18,18 +18,18 @@ pub(super) enum Probe {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct RateSearch {
+pub struct RateSearch {
     wanted_per_s: f64,
     /// The rate of the next block.
-    pub(super) rate_per_s: f64,
+    pub rate_per_s: f64,
     /// True if that block can be the measurement.
-    pub(super) has_ended: bool,
+    pub has_ended: bool,
     /// Lowest rate with which the side has not kept up.
-    pub(super) overloaded_per_s: Option<f64>,
+    pub overloaded_per_s: Option<f64>,
 }
 
 impl RateSearch {
-    pub(super) fn new(light_per_s: f64, wanted_per_s: f64) -> Self {
+    pub fn new(light_per_s: f64, wanted_per_s: f64) -> Self {
         Self {
             wanted_per_s,
             rate_per_s: light_per_s.min(wanted_per_s),
@@ -39,7 +39,7 @@ impl RateSearch {
     }
 
     /// Chooses the next rate after a block at the current one.
-    pub(super) fn add(&mut self, probe: Probe) {
+    pub fn add(&mut self, probe: Probe) {
         let tried = self.rate_per_s;
         match probe {
             Probe::Overloaded => {

@@ -1,4 +1,4 @@
-//! Plans the parts of a round. In each, the sides take turns with one operation. Pure.
+//! Plans the parts of a ranking's round. In each, the sides take turns with one operation. Pure.
 //!
 //! Each operation gets about the same time, whatever its weight, and turns that are as long as it needs. So a rare one
 //! has samples in every round, a heavy one delays no light one, and the machine serves one request at a time.
@@ -17,20 +17,20 @@ const SLACK_OF_LONG: Duration = Duration::from_millis(50);
 
 /// The turns of all sides with one operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct PartPlan {
+pub struct PartPlan {
     /// How often each side gets the operation.
-    pub(super) arrivals: usize,
-    pub(super) length: Duration,
+    pub arrivals: usize,
+    pub length: Duration,
 }
 
 /// Returns the time for each of so many operations in a round.
-pub(super) fn usual_part(operations: usize) -> Duration {
+pub fn usual_part(operations: usize) -> Duration {
     (ROUND / operations as u32).clamp(PART_MIN, PART_MAX)
 }
 
 impl PartPlan {
     /// Plans as many turns as fit into `wanted`, but at least one for each side. The slowest side needs `time` for one.
-    pub(super) fn new(time: Duration, sides: usize, wanted: Duration) -> Self {
+    pub fn new(time: Duration, sides: usize, wanted: Duration) -> Self {
         let turn = time + time.min(SLACK_OF_LONG).max(time / 4);
         let gap = (turn * sides.max(2) as u32).max(GAP_MIN);
         let arrivals = (wanted.as_nanos() / gap.as_nanos()).max(1) as u32;
@@ -42,14 +42,14 @@ impl PartPlan {
 
     /// Returns the rate of an evenly spaced schedule with exactly these arrivals. Such a schedule begins with a gap, and
     /// has no arrival at its end.
-    pub(super) fn operations_per_s(self) -> f64 {
+    pub fn operations_per_s(self) -> f64 {
         (self.arrivals as f64 + 0.9) / self.length.as_secs_f64()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use cleave_load_model::schedule::{Arrivals, Schedule};
+    use crate::schedule::{Arrivals, Schedule};
 
     use super::*;
 
