@@ -103,7 +103,7 @@ fn slowest_call_is_highlighted_and_named_also_if_it_is_queued() {
         handler: HandlerName::queue(),
         node: NodeName::home(),
         callee_node: None,
-        outcome: cleave_protocol::Outcome::Succeeded,
+        outcome: Outcome::Succeeded,
         errors: 0,
     };
     let view = View::from_query(&RowsQuery::default()).unwrap();
