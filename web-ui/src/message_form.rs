@@ -3,6 +3,8 @@
 use cleave_protocol::api::queues::{Body, MessageDetail, MessageEdit, SendRequest};
 use serde_json::Value;
 
+use crate::headlines::sentence;
+
 /// Name of an invalid field with its error.
 pub type InvalidField = (&'static str, String);
 
@@ -87,6 +89,28 @@ impl EditForm {
     }
 }
 
+/// Returns the field that the node has refused, with the reason. The name is empty if the whole message is refused.
+pub fn refusal(detail: &str, pointer: Option<&str>) -> InvalidField {
+    // The queues check a message, and know nothing about the request that has described it.
+    const BEGINNINGS: [(&str, &str); 5] = [
+        ("the delay ", "delay"),
+        ("the order key ", "order-key"),
+        ("the dedupe key ", "dedupe-key"),
+        ("the body ", "content"),
+        ("`tries` ", "tries"),
+    ];
+    let reason = detail.split_once("`: ").map_or(detail, |(_, reason)| reason);
+    let named = BEGINNINGS
+        .iter()
+        .find_map(|(beginning, field)| Some((*field, reason.strip_prefix(beginning)?)));
+
+    match (named, pointer) {
+        (Some((field, rest)), _) => (field, sentence(&format!("it {rest}"))),
+        (None, Some(pointer)) if pointer.starts_with("/arguments") => ("content", sentence(detail)),
+        (None, _) => ("", detail.to_owned()),
+    }
+}
+
 /// Returns true if the message is a call of a function, and false if it is a plain message.
 pub fn is_call(detail: &MessageDetail) -> bool {
     !detail.message.function.is_empty()
@@ -132,6 +156,17 @@ pub(crate) mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn refusal_of_the_node_finds_its_field() {
+        assert_eq!(
+            refusal("message for `mail`: the delay must be at most 366 days", None),
+            ("delay", "It must be at most 366 days.".to_owned())
+        );
+        assert_eq!(refusal("`tries` must be 1 to 1000", Some("/tries")).0, "tries");
+        assert_eq!(refusal("expected a string", Some("/arguments/to")).0, "content");
+        assert_eq!(refusal("message for `mail`: the queue is full", None).0, "");
+    }
 
     pub fn detail(function: &str, arguments: Option<Value>, body: Option<Body>) -> MessageDetail {
         MessageDetail {

@@ -6,6 +6,8 @@ use cleave_protocol::api::policies::{BREAKER_FAILURES, DURATIONS_MS, EdgePolicyC
 use cleave_protocol::policy::{BreakerPolicy, Decisions, EdgePolicy, Fallback, RateLimit};
 use cleave_protocol::{EdgeName, InvalidInput};
 
+use crate::headlines::sentence;
+
 /// Name of an invalid field, with its error.
 type FieldError = (&'static str, String);
 
@@ -102,6 +104,19 @@ impl PolicyForm {
     }
 }
 
+/// Returns the field that the node has refused, with the reason. The name is empty if the whole policy is refused.
+pub fn refusal(detail: &str) -> FieldError {
+    let at_field = |field: &'static str| {
+        let (_, rest) = detail.split_once(&format!("`{field}`"))?;
+        let reason = rest
+            .strip_prefix(": ")
+            .map_or_else(|| format!("the {field}{rest}"), str::to_owned);
+        Some((field, sentence(&reason)))
+    };
+    let found = ["fallback", "idempotent"].into_iter().find_map(at_field);
+    found.unwrap_or_else(|| ("", detail.to_owned()))
+}
+
 fn filled(text: &str) -> Option<&str> {
     Some(text.trim()).filter(|text| !text.is_empty())
 }
@@ -140,6 +155,22 @@ pub fn decision_counts(decisions: Decisions) -> Vec<(&'static str, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn refusal_of_the_node_finds_its_field() {
+        let of_edge = |reason: &str| refusal(&format!("`a -> b:c/d`: {reason}"));
+
+        assert_eq!(
+            of_edge("`fallback`: `a` is the caller"),
+            ("fallback", "`a` is the caller.".to_owned())
+        );
+        assert_eq!(
+            of_edge("`fallback` of `get`: no list").1,
+            "The fallback of `get`: no list."
+        );
+        assert_eq!(of_edge("`idempotent`: `x` is no function").0, "idempotent");
+        assert_eq!(of_edge("`a` does not import it").0, "");
+    }
 
     #[test]
     fn unchanged_form_keeps_the_policy_and_errors_name_their_field() {

@@ -18,7 +18,7 @@ use crate::app::components::text_field::{FormError, error_of, text_field};
 use crate::app::live::Live;
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::edge_id::EdgeId;
-use crate::policy_form::{PolicyForm, decision_counts};
+use crate::policy_form::{PolicyForm, decision_counts, refusal};
 use crate::{format, headlines};
 
 /// State of the section of one interface.
@@ -311,7 +311,7 @@ impl Section {
             let _ = self.is_saved.try_set(sent.is_ok());
             match sent {
                 Ok(settings) => drop(self.settings.try_set(Some(settings))),
-                Err(problem) => drop(self.error.try_set(Some(("", problem.detail)))),
+                Err(problem) => drop(self.error.try_set(Some(refusal(&problem.detail)))),
             }
         });
     }

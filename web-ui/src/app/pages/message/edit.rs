@@ -7,7 +7,7 @@ use leptos::task::spawn_local;
 use super::MessagePage;
 use crate::app::components::text_field::{FormError, error_of, text_field};
 use crate::json_text;
-use crate::message_form::{EditForm, is_call};
+use crate::message_form::{EditForm, is_call, refusal};
 
 /// State of the form.
 #[derive(Clone, Copy)]
@@ -125,7 +125,9 @@ impl FormState {
                     self.page.is_editing.set(false);
                     if retries { self.page.retry() } else { self.page.fetch() }
                 }
-                Err(problem) => self.error.set(Some(("", problem.detail))),
+                Err(problem) => self
+                    .error
+                    .set(Some(refusal(&problem.detail, problem.pointer.as_deref()))),
             }
         });
     }

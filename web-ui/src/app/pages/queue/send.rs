@@ -9,7 +9,7 @@ use leptos::task::spawn_local;
 use crate::app::api;
 use crate::app::components::text_field::{FormError, error_of, text_field};
 use crate::app::live::live;
-use crate::message_form::SendForm;
+use crate::message_form::{SendForm, refusal};
 use crate::route::Route;
 
 /// Receiver of the message.
@@ -96,7 +96,9 @@ impl FormState {
                     self.sent.set(Some(sent));
                     live.fetch_queues();
                 }
-                Err(problem) => self.error.set(Some(("", problem.detail))),
+                Err(problem) => self
+                    .error
+                    .set(Some(refusal(&problem.detail, problem.pointer.as_deref()))),
             }
         });
     }

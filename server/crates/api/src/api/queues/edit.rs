@@ -64,7 +64,7 @@ fn parse(context: &Context, stored: &StoredMessage, request: MessageEdit) -> Res
     }
     let delay = request.delay_ms.map(Duration::from_millis);
     if delay.is_some_and(|delay| delay > DELAY_MAX) {
-        let detail = format!("`delay_ms` must be at most {}", DELAY_MAX.as_millis());
+        let detail = format!("the delay must be at most {} days", DELAY_MAX.as_secs() / 86_400);
         return Err(ApiError::invalid(detail).with_pointer("/delay_ms"));
     }
     let edit = Edit {
