@@ -43,3 +43,32 @@ impl DesiredState {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Inventory, KeepFields, PlacementController};
+
+    #[test]
+    fn more_participants_than_processes_can_run_apart() {
+        let names =
+            Vec::from_iter((0..100).map(|number| HandlerName::parse(&format!("lab-{number}")).unwrap()));
+        let apart = Placement {
+            mode: Mode::Apart,
+            ..Placement::default()
+        };
+        let is_accepted = |participants| {
+            let inventory = Inventory {
+                stopped: names.clone(),
+                participants,
+                ..Inventory::default()
+            };
+            let (controller, _input) =
+                PlacementController::channel(Placement::default(), Placement::default(), inventory);
+            controller.put(apart.clone(), KeepFields::default()).is_ok()
+        };
+
+        assert!(!is_accepted(Vec::new()));
+        assert!(is_accepted(names.chunks(10).map(<[_]>::to_vec).collect()));
+    }
+}

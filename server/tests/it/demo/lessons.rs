@@ -241,7 +241,8 @@ fn side_of_a_comparison_has_no_processes_for_labs() {
     let workspace = Workspace::new();
     let shop = workspace.open(&DEMO);
     let api = &shop.cleave;
-    for lab in ["two-phase-commit", "paxos", "raft", "gossip"] {
+    // With the shop, they are more handlers than a machine can have processes.
+    for lab in ["raft", "gossip"] {
         Tab { api, id: "tab" }.start_lab(lab);
     }
 

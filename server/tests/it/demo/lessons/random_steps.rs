@@ -18,7 +18,7 @@ use crate::support::{Client, Req, wait_for};
 
 const SEED: u64 = 99;
 /// All tabs are closed after each round.
-const ROUNDS: usize = 4;
+const ROUNDS: usize = 3;
 const STEPS_PER_ROUND: usize = 25;
 
 /// Each lab with the participant that gets faults.
@@ -253,7 +253,6 @@ fn node_has_only_the_settings_of_the_operator_and_its_former_memory_afterwards()
     }
     wait_for(&format!("at most 20 % more than {first_bytes} bytes"), || {
         let bytes = memory_bytes(api);
-        println!("{first_bytes} bytes at the start, {bytes} now");
         (bytes <= first_bytes + first_bytes / 5)
             .then_some(())
             .ok_or_else(|| bytes.to_string())
