@@ -217,7 +217,7 @@ async fn notice_deletions(page: &mut Page, home: &Home, trace: &str) {
     wait_text(page, GONE, "The edge frontend → nobody no longer exists").await;
 
     open(page, "/?show=frontend..ad", "[data-panel]").await;
-    run(&["handler", "rm", "ad"]);
+    run(&["handler", "rm", "ad", "--force"]);
     wait_text(page, GONE, "The handler ad is not deployed").await;
 }
 

@@ -130,10 +130,7 @@ pub(super) const PAGES: &[Entry] = &[
             "map",
             "/",
             ".map-handler",
-            &[
-                control(".map-find input", Type("cur")),
-                control(".hour-slider", Set("0")),
-            ],
+            &[control(".map-find input", Type("cur"))],
         )
     },
     page(
@@ -236,4 +233,11 @@ pub(super) const PAGES: &[Entry] = &[
     page("labs", "/labs", "h1", &[]),
     page("lab", "/labs/raft/1", "h1", &[]),
     page("missing", "/nowhere", "h1", &[]),
+    // Last, because a node has no past in its first seconds.
+    page(
+        "map",
+        "/",
+        ".hour-slider:not([max='0'])",
+        &[control(".hour-slider", Set("0"))],
+    ),
 ];
