@@ -21,6 +21,7 @@ mod remotable;
 mod type_sizes;
 pub mod unserved;
 mod unsupported;
+mod whole_instances;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -71,7 +72,8 @@ pub fn inspect_with_comments<'a>(
     };
     check_sections(&component)?;
     release_candidate::rename(&mut component);
-    extract_wit(component, wit_folder)
+    let decoded = decode(&mut component)?;
+    extract_wit(component, decoded, wit_folder)
 }
 
 /// Detects the format of a file by its first bytes.
@@ -116,9 +118,29 @@ fn check_sections(component: &[u8]) -> Result<(), Rejection> {
     Ok(())
 }
 
-fn extract_wit<'a>(component: Cow<'a, [u8]>, wit_folder: Option<&Path>) -> Result<Inspected<'a>, Rejection> {
-    let mut decoded = wit_component::decode(&component)
-        .map_err(|error| refusal::of_wit_reader(&component, &format!("{error:#}")))?;
+/// Reads the WIT of a component. One that exports a whole instance is rewritten for that.
+fn decode(component: &mut Cow<'_, [u8]>) -> Result<DecodedWasm, Rejection> {
+    let error = match wit_component::decode(component) {
+        Ok(decoded) => return Ok(decoded),
+        Err(error) => format!("{error:#}"),
+    };
+
+    let types = refusal::validate(component)?;
+    if let Some(mut spread) = whole_instances::spread(component, &types).map(Cow::Owned) {
+        release_candidate::rename(&mut spread);
+        if let Ok(decoded) = wit_component::decode(&spread) {
+            *component = spread;
+            return Ok(decoded);
+        }
+    }
+    Err(refusal::of_wit_reader(component, &types, &error))
+}
+
+fn extract_wit<'a>(
+    component: Cow<'a, [u8]>,
+    mut decoded: DecodedWasm,
+    wit_folder: Option<&Path>,
+) -> Result<Inspected<'a>, Rejection> {
     if let DecodedWasm::Component(resolve, _) = &mut decoded {
         comments::restore(resolve, &component, wit_folder)?;
     }

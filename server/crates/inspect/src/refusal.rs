@@ -4,9 +4,10 @@
 //! toolchain can change. These checks run only after a refusal.
 
 use cleave_call::rejection::Rejection;
-use wasmparser::component_types::ComponentEntityType;
 use wasmparser::types::Types;
 use wasmparser::{Parser, Payload, Validator, WasmFeatures};
+
+use crate::whole_instances::is_whole_instance;
 
 /// The proposals that the engine does not have.
 const PROPOSALS: [(WasmFeatures, &str); 15] = [
@@ -61,22 +62,17 @@ pub fn of_engine(component: &[u8], error: &str) -> Rejection {
     }
 }
 
-/// Explains the `error` with which reading the WIT of a component has failed.
-pub(crate) fn of_wit_reader(component: &[u8], error: &str) -> Rejection {
-    let types = match validate(component) {
-        Ok(types) => types,
-        Err(invalid) => return invalid,
-    };
-
-    let mut exports = export_names(component).into_iter();
-    match exports.find_map(|name| Some((name, inner_interface(&types, name)?))) {
-        Some((name, interface)) => Rejection::new(
+/// Explains the `error` with which reading the WIT of a valid component has failed.
+pub(crate) fn of_wit_reader(component: &[u8], types: &Types, error: &str) -> Rejection {
+    match export_names(component)
+        .into_iter()
+        .find(|name| is_whole_instance(types, name))
+    {
+        Some(name) => Rejection::new(
             format!(
-                "it exports the whole instance `{name}`, and Cleave serves only interfaces and functions"
+                "it exports the whole instance `{name}`, whose interfaces cannot become exports of their own"
             ),
-            format!(
-                "export its interfaces instead, such as `{interface}`; in `wac`, write `export INSTANCE...;`"
-            ),
+            "export the interfaces themselves, each name once",
         ),
         None => Rejection::new(
             format!("it is a valid component, but WIT cannot describe its imports and exports: {error}"),
@@ -85,7 +81,7 @@ pub(crate) fn of_wit_reader(component: &[u8], error: &str) -> Rejection {
     }
 }
 
-fn validate(component: &[u8]) -> Result<Types, Rejection> {
+pub(crate) fn validate(component: &[u8]) -> Result<Types, Rejection> {
     let mut validator = Validator::new_with_features(WasmFeatures::all());
     validator.validate_all(component).map_err(|error| {
         Rejection::new(
@@ -112,16 +108,6 @@ fn export_names(component: &[u8]) -> Vec<&str> {
     names
 }
 
-/// Returns the name of an instance within an exported instance.
-fn inner_interface<'t>(types: &'t Types, export: &str) -> Option<&'t str> {
-    let ComponentEntityType::Instance(id) = types.as_ref().component_item_for_export(export)?.ty else {
-        return None;
-    };
-    let mut members = types[id].exports.iter();
-    let (name, _) = members.find(|(_, item)| matches!(item.ty, ComponentEntityType::Instance(_)))?;
-    Some(name)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -133,11 +119,11 @@ mod tests {
     #[test]
     fn only_invalid_components_are_blamed_on_their_toolchain() {
         let whole = r#"(instance $till) (instance $all (export "acme:shop/till" (instance $till)))
-            (export "main" (instance $all))"#;
+            (export "main" (instance $all)) (export "again" (instance $all))"#;
         let of_inspection = |items| crate::inspect(&component(items)).err().unwrap();
         let of_compilation = |items| of_engine(&component(items), "its reason");
         for (rejection, expected) in [
-            (of_inspection(whole), "instead, such as `acme:shop/till`"),
+            (of_inspection(whole), "the whole instance `main`"),
             (
                 of_inspection(r#"(core module $m) (export "m" (core module $m))"#),
                 "WIT cannot describe",
