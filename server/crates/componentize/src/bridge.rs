@@ -8,6 +8,7 @@
 //! Wasmtime's own WASI 0.1 would need no adapter, but it would bypass the grants and quotas of `host/filesystem.rs`.
 
 mod code;
+mod debug;
 mod functions;
 
 use std::collections::BTreeMap;
@@ -120,7 +121,10 @@ pub(super) fn rewrite(
     for (number, export) in module.exported_functions.iter().enumerate() {
         exports.export(&format!("_{number}"), ExportKind::Func, shift.0 + export.index);
     }
-    Ok(sections.encode())
+
+    let mut rewritten = sections.encode();
+    debug::append(&mut rewritten, bytes, wasi.len())?;
+    Ok(rewritten)
 }
 
 /// Returns the adapter's functions that the bridge calls, with their parameters.
@@ -192,7 +196,7 @@ struct Sections {
 }
 
 impl Sections {
-    /// Appends a part of the original module. Debug information is left out, because it refers to positions in the code.
+    /// Appends a part of the original module. Its DWARF follows later, when the positions in the code are known.
     fn copy(&mut self, shift: &mut Shift, payload: Payload<'_>) -> Result<(), reencode::Error> {
         match payload {
             Payload::TypeSection(section) => shift.parse_type_section(&mut self.types, section),

@@ -11,6 +11,7 @@ pub mod builtin;
 pub mod canary;
 pub mod control;
 mod cut;
+pub mod debug_addresses;
 pub mod edge;
 pub mod encoding_layout;
 mod enum_names;

@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::ops::Range;
 use std::time::Instant;
 
+use cleave_protocol::debug_addresses::{self, original_address};
 use gimli::{AttributeValue, EndianSlice, LittleEndian, constants};
 use rustc_hash::FxHashMap;
 use wasmparser::{Parser, Payload};
@@ -38,6 +39,8 @@ pub type Places = FxHashMap<usize, Vec<Place>>;
 struct Module<'c> {
     code: Range<u64>,
     debug: FxHashMap<&'c str, &'c [u8]>,
+    /// Set if Cleave has moved the code.
+    addresses: Option<&'c [u8]>,
 }
 
 /// An instruction whose places are searched.
@@ -61,6 +64,9 @@ pub fn find_places(component: &[u8], offsets: &[usize], deadline: Instant) -> Pl
             Payload::CustomSection(section) if section.name().starts_with(".debug_") => {
                 module.debug.insert(section.name(), section.data());
             }
+            Payload::CustomSection(section) if section.name() == debug_addresses::SECTION => {
+                module.addresses = Some(section.data())
+            }
             Payload::End(_) => std::mem::take(&mut module).add_places(offsets, deadline, &mut places),
             _ => {}
         }
@@ -70,15 +76,7 @@ pub fn find_places(component: &[u8], offsets: &[usize], deadline: Instant) -> Pl
 
 impl<'c> Module<'c> {
     fn add_places(&self, offsets: &[usize], deadline: Instant, places: &mut Places) {
-        let own = offsets
-            .iter()
-            .filter(|offset| self.code.contains(&(**offset as u64)));
-        let mut open = Vec::from_iter(own.map(|offset| Search {
-            offset: *offset,
-            address: *offset as u64 - self.code.start,
-            line: None,
-            calls: Vec::new(),
-        }));
+        let mut open = Vec::from_iter(offsets.iter().filter_map(|offset| self.search(*offset)));
         let Ok(dwarf) = gimli::Dwarf::load(|id| Ok::<_, Infallible>(self.section(id)));
 
         let mut headers = dwarf.units();
@@ -104,6 +102,19 @@ impl<'c> Module<'c> {
                 );
             }
         }
+    }
+
+    /// Returns the search for an instruction, if it is in the code that the DWARF describes.
+    fn search(&self, offset: usize) -> Option<Search> {
+        let address = Some(offset as u64).filter(|at| self.code.contains(at))? - self.code.start;
+        Some(Search {
+            offset,
+            address: self
+                .addresses
+                .map_or(Some(address), |moved| original_address(moved, address))?,
+            line: None,
+            calls: Vec::new(),
+        })
     }
 
     fn section(&self, id: gimli::SectionId) -> Reader<'c> {

@@ -27,7 +27,8 @@ fn with_length(bytes: &[u8]) -> Vec<u8> {
     [&(bytes.len() as u32).to_le_bytes(), bytes].concat()
 }
 
-fn component(entries: &[u8]) -> Vec<u8> {
+/// Returns the text of a module with these entries, without its parentheses.
+fn module(entries: &[u8]) -> String {
     let lines = [&[4, 0], with_length(LINE_HEADER).as_slice(), LINE_PROGRAM].concat();
     let sections = [
         ("abbrev", ABBREVIATIONS.to_vec()),
@@ -38,12 +39,22 @@ fn component(entries: &[u8]) -> Vec<u8> {
         let escaped = String::from_iter(bytes.iter().map(|byte| format!("\\{byte:02x}")));
         format!(r#"(@custom ".debug_{name}" "{escaped}")"#)
     }));
+    format!("{FUNCTIONS} {sections}")
+}
+
+fn component(entries: &[u8]) -> Vec<u8> {
     let world = "package test:till; world module { export quote: func(); }";
     componentize(
-        &format!("(module {FUNCTIONS} {sections})"),
+        &format!("(module {})", module(entries)),
         wit_parser::Resolve::default(),
         world,
     )
+}
+
+/// Cleave puts a function for the import before the others, which moves their code.
+fn module_without_wit() -> Vec<u8> {
+    let import = r#"(import "wasi_snapshot_preview1" "proc_exit" (func (param i32)))"#;
+    wat::parse_str(format!("(module {import} {})", module(ENTRIES))).expect("a module")
 }
 
 #[test]
@@ -52,8 +63,12 @@ fn frames_have_their_lines_unless_the_dwarf_is_damaged() {
     let with_lines = "at divide (math.h:7)\n  at price (src/till.c:12)\n  at quote (src/till.c:30)\n";
     let damaged = &ENTRIES[..ENTRIES.len() - 6];
 
-    for (entries, expected) in [(ENTRIES, with_lines), (damaged, "at price\n  at quote\n")] {
-        deploy(&home, "till", &component(entries));
+    for (file, expected) in [
+        (component(ENTRIES), with_lines),
+        (component(damaged), "at price\n  at quote\n"),
+        (module_without_wit(), with_lines),
+    ] {
+        deploy(&home, "till", &file);
         for mode in ["together", "apart"] {
             home.place(&json!({ "mode": mode }));
             let id = trace_of(&home.call("till", "quote", &json!([])).text());
