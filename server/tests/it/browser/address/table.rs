@@ -141,7 +141,7 @@ pub(super) const PAGES: &[Entry] = &[
             FROM,
             TO,
             control("[data-action=call-cost]", Set("250")),
-            control("[data-action=modules-by]", Choose("code.namespace")),
+            control("[data-action=modules-by]", Choose("namespace")),
         ],
     ),
     page("map", "/?minutes=5", PERIOD, &[control(PERIOD, Choose("60"))]),
