@@ -111,22 +111,21 @@ impl Navigation {
 
     /// Changes the state of the current page and adds a history entry.
     pub fn push(self, route: &Route) {
-        if current_route() != *route {
-            self.write_address(route, false);
-        }
+        self.write(Step::Choice, route);
     }
 
-    /// Changes the state of the current page.
+    /// Changes the state of the current page. Two states can have one address, such as no period and one without ends.
     pub fn write(self, step: Step, route: &Route) {
-        match step {
-            Step::Choice => self.push(route),
-            Step::Input(control) if TYPED_INTO.get() != Some(control) => {
-                if current_route() != *route {
-                    self.write_address(route, false);
-                    TYPED_INTO.set(Some(control));
-                }
-            }
-            Step::Input(_) | Step::InPlace => self.write_address(route, true),
+        let control = match step {
+            Step::Input(control) => Some(control),
+            Step::Choice | Step::InPlace => None,
+        };
+        let continues = step == Step::InPlace || control.is_some() && control == TYPED_INTO.get();
+        let replaces = continues || current_route().path() == route.path();
+
+        self.write_address(route, replaces);
+        if !replaces {
+            TYPED_INTO.set(control);
         }
     }
 
