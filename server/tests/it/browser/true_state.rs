@@ -44,6 +44,7 @@ fn pages_stay_true_beside_the_main_path() {
         change_policy_of_edge(&mut page).await;
 
         let together = call(&home);
+        cancel_zoom(&mut page, &together).await;
         move_by_keyboard(&mut page).await;
         offer_other_placement(&mut page, &home, &together).await;
         notice_deletions(&mut page, &home, &together).await;
@@ -67,6 +68,18 @@ async fn cancel_drag(page: &mut Page, home: &Home) {
         "the release is no click"
     );
     assert_eq!(run_off_thread(|| home.placement().generation), generation);
+}
+
+async fn cancel_zoom(page: &mut Page, trace: &str) {
+    open(page, &format!("/traces/{trace}"), "[data-span]").await;
+    let (x, y) = page.press(".waterfall-card canvas").await;
+    page.mouse("mouseMoved", (x + 80.0, y), 1).await;
+    page.wait_until("the zoom", "location.search.includes('zoom=')")
+        .await;
+
+    page.send_key("Escape").await;
+    page.release((x + 80.0, y)).await;
+    page.wait_until("the whole trace", "location.search === ''").await;
 }
 
 async fn explain_disabled_call(page: &mut Page) {

@@ -31,6 +31,9 @@ const GROUPS: [(Filter, &str); 6] = [
 pub fn view(traces: TracesState) -> AnyView {
     let is_open = RwSignal::new(false);
     let of = move || {
+        if traces.has_failed() {
+            return Some("no data".to_owned());
+        }
         traces.facets.map(|facets| match (facets.is_cut, facets.traces) {
             (_, 0) => "no data".to_owned(),
             (true, traces) => format!("of the newest {}", format::count(traces.into())),
