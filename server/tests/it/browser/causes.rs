@@ -1,4 +1,4 @@
-//! From the map to the reason of a crash, and the functions of a slow call.
+//! From the map to the reason of a crash, the functions of a slow call, and the outcomes in the views of a trace.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use cleave_chromium::Chromium;
 
 use super::gallery::Gallery;
 use super::{run_scenario, screenshots_dir};
-use crate::support::Req;
+use crate::support::{Home, Req, card_form};
 use crate::trace_causes::{CRASH, deploy_pricing, start};
 
 #[test]
@@ -63,4 +63,46 @@ fn crash_shows_its_function_after_two_clicks_and_a_slow_call_its_profile() {
     });
     run_scenario(scenario);
     drop(running);
+}
+
+#[test]
+#[ignore = "needs browser"]
+fn dead_mail_and_declined_card_are_marked_in_the_views_of_their_traces() {
+    let home = Home::shop().start();
+    let url = home.url();
+    let [undeliverable, declined] = ["2039", "2020"].map(|year| {
+        let mut visitor = home.visitor();
+        visitor.add("storm-kettle", 1);
+        let form = card_form("robin@nowhere")
+            .map(|(name, usual)| (name, if name == "card_year" { year } else { usual }));
+        let response = visitor.post("/cart/checkout", &form);
+        format!("{url}/traces/{}", response.header("x-trace-id"))
+    });
+    let has_text = |selector: &str, text: &str| {
+        format!(
+            "[...document.querySelectorAll(\"{selector}\")].some(one => one.textContent.includes('{text}'))"
+        )
+    };
+
+    run_scenario(async {
+        let mut chromium = Chromium::start(screenshots_dir()).await;
+        let mut page = chromium.open().await;
+        page.goto(&format!("{url}/traces")).await;
+        for text in ["dead, ", "retried, ", "a call returned an error"] {
+            page.wait_until(text, &has_text(".row-error", text)).await;
+        }
+
+        page.goto(&undeliverable).await;
+        page.wait_for("[data-handler='email'][data-outcome='dead'][data-node='home']")
+            .await;
+        page.wait_until("the summary", &has_text("[data-journey] h2", "A message is dead"))
+            .await;
+        Gallery::new().take(&mut page, "trace-dead").await;
+
+        page.goto(&declined).await;
+        let row = "[data-handler='payment'][data-outcome='returned-error']";
+        page.wait_until("the returned error", &has_text(row, "the card has expired"))
+            .await;
+        Gallery::new().take(&mut page, "trace-declined").await;
+    });
 }

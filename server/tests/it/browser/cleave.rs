@@ -52,7 +52,8 @@ pub(super) async fn read_waterfall(page: &mut Page, handlers: &[&str]) -> BTreeS
             .await;
     }
     let nodes = page.attributes("[data-span]", "data-node").await;
-    nodes.into_iter().collect()
+    // A queued call has no node until it has run.
+    nodes.into_iter().filter(|node| !node.is_empty()).collect()
 }
 
 /// Selects the call of a handler and reads its nine stages.

@@ -103,9 +103,7 @@ fn fetch(state: TraceState, attempt: usize) {
     spawn_local(async move {
         let mut result = api::fetch(&path).await;
         // The page may have been closed during the request.
-        let known = state
-            .head
-            .try_with_untracked(|head| head.ready().map(|head| head.summary.spans));
+        let known = state.head.try_with_untracked(|head| head.ready().cloned());
         let Some(known) = known else { return };
         let head = result
             .as_mut()
@@ -142,15 +140,18 @@ fn check_existence(state: TraceState) {
 
 fn apply_response(
     state: TraceState,
-    known: Option<u32>,
+    known: Option<Arc<TraceHead>>,
     head: Option<Arc<TraceHead>>,
     rows: Result<Rows, Problem>,
 ) {
     match (rows, head) {
         (Ok(rows), Some(head)) => {
             state.is_deleted.set(false);
-            // Visible rows keep their position unless there are new rows.
-            if known == Some(head.summary.spans) {
+            // Visible rows keep their position unless there are new rows, or news of their messages.
+            let is_same = |known: Arc<TraceHead>| {
+                known.summary.spans == head.summary.spans && known.linked == head.linked
+            };
+            if known.is_some_and(is_same) {
                 return;
             }
             let total = head.summary.duration_ns;
