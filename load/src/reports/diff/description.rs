@@ -163,7 +163,9 @@ impl RunDiff {
 
     /// Describes the comparison with the later `run`, which has this name. For a split, that is its ordinary report.
     pub fn into_document(self, mut run: Report, name: &str) -> Document {
-        if !self.split_costs.is_empty() {
+        // A missed threshold matters more than any difference, and only the report of the run has it.
+        let has_missed = !self.cut_short && run.thresholds.iter().any(|threshold| !threshold.held);
+        if has_missed || !self.split_costs.is_empty() {
             run.baseline = Some(self);
             return run.to_document();
         }

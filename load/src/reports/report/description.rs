@@ -59,7 +59,7 @@ impl Report {
         let mut sentences = summary::sentences(self).into_iter();
         let warnings = self.warnings();
         let result = sentences.next().unwrap_or_default();
-        let answer = self.answer_to_checks();
+        let answer = self.answer_to_checks().filter(|_| !self.is_cut_short());
         let mut title = headline(answer.clone().unwrap_or_else(|| result.clone()), &warnings);
         let result = answer.is_some().then_some(result);
         if self.interrupted {

@@ -147,7 +147,7 @@ async fn delete_in_other_tab(page: &mut Page, second: &mut Page, home: &Home) {
         .await;
     let listed = second.text("tr[data-run='2']").await;
     assert!(
-        listed.contains("Load test") && listed.contains("Stopped"),
+        listed.contains("Load test") && listed.contains("Stopped") && !listed.contains("threshold"),
         "{listed}"
     );
     assert_no_figure_is_cut(second).await;

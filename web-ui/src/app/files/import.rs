@@ -98,7 +98,7 @@ impl Import {
             focus("#main");
         };
         view! {
-            <div>{summary} <ul class="bad">{problems}</ul> {report.has_skipped.then(|| view! { <p class="soft" data-takes="">{TAKES}</p> })}</div>
+            <div>{summary} {report.has_skipped.then(|| view! { <p class="soft" data-takes="">{TAKES}</p> })} <ul class="bad">{problems}</ul></div>
             <button class="btn small" data-action="dismiss-import" on:click=dismiss>"Dismiss"</button>
         }
         .into_any()

@@ -232,6 +232,10 @@ fn slowdown_is_a_regression_above_the_tolerance() {
             "{text}"
         );
     }
+    let mut missed = run(1.0);
+    crate::experiments::run::check_thresholds(&mut missed, &["p50<1ns".parse().unwrap()]);
+    let title = compare(&before, &missed).into_document(missed, "run 2").title;
+    assert!(title.starts_with("The threshold p50<1ns was missed"), "{title}");
     let with = |tolerance| Baseline {
         tolerance,
         ..before.clone()

@@ -3,7 +3,7 @@
 
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::load_runs::{LoadRun, LoadRunPlacement};
-use cleave_protocol::api::load_tests::LoadWarning;
+use cleave_protocol::api::load_tests::{LoadWarning, LoadWarningKind};
 use leptos::prelude::*;
 
 use super::progress::LoadStatus;
@@ -160,7 +160,10 @@ fn row(run: &LoadRun, selected: SelectedRuns) -> AnyView {
     let warning = |warning: &LoadWarning| {
         view! { " " <span class="state bad" title=warning.text.clone()>{warning.kind.label()}</span> }
     };
-    let warnings = run.warnings.iter().map(warning).collect_view();
+    // A stop counts as a miss of every threshold, which says nothing about the application.
+    let is_known =
+        |warning: &&LoadWarning| !(run.interrupted && warning.kind == LoadWarningKind::ThresholdMissed);
+    let warnings = run.warnings.iter().filter(is_known).map(warning).collect_view();
     let verdict = run
         .verdict
         .as_ref()
