@@ -69,6 +69,7 @@ pub(super) fn resolve_queued_edges(handlers: &Handlers, rules: &BTreeMap<EdgeNam
         let mut exports = version.artifact().exports.iter();
         let is_own = exports.any(|export| export.name.is_compatible_with(&import.name));
         let callee = handlers.provider(caller, &import.name);
+        let callee = callee.or_else(|| handlers.stopped_provider(caller, &import.name));
         // If the caller exports the interface too, it must not become the provider of its own messages: it would send
         // them to itself forever.
         let callee = callee.or_else(|| last_provider.clone().filter(|_| is_own));

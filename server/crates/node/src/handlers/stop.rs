@@ -3,8 +3,8 @@
 //! A stopped handler keeps its place and its callers. Direct calls fail with that reason, and queued ones wait. It is
 //! started again by the user or by the next start of the home node.
 
-use cleave_protocol::HandlerName;
 use cleave_protocol::api::event_log::EventKind;
+use cleave_protocol::{HandlerName, InterfaceName};
 
 use super::Handlers;
 
@@ -39,6 +39,20 @@ impl Handlers {
         let table = self.table.read();
         let stopped = table.entries.iter().filter(|(_, entry)| entry.is_stopped);
         stopped.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Returns the provider of an import while it is stopped.
+    pub(crate) fn stopped_provider(
+        &self,
+        importer: &HandlerName,
+        import: &InterfaceName,
+    ) -> Option<HandlerName> {
+        let table = self.table.read();
+        let mut missing = table.resolution.missing.get(importer)?.iter();
+        missing
+            .find(|missing| missing.interface == *import)?
+            .stopped_provider
+            .clone()
     }
 
     /// Reports that a handler was loaded or removed.
