@@ -523,7 +523,7 @@ mod tests {
         let text = render(&detail);
         assert!(text.contains("  checkout shop:cart/cart.get"), "{text}");
         assert!(
-            text.contains("err · cold") && !text.contains("connection"),
+            text.contains("returned an error · cold") && !text.contains("connection"),
             "{text}"
         );
         let mut first_call = detail.spans[0].span.clone();
