@@ -338,11 +338,15 @@ fn backup_replaces_no_other_file_and_leaves_out_a_damaged_database() {
     let data = home.data().display().to_string();
     let live = format!("{data}/queue.db");
     let before = fs::read(&live).unwrap();
-    let refusal = cleave(&["backup", &live, "--force", "--data", &data])
-        .failed(1)
-        .stderr;
-    assert!(refusal.contains("is not a backup"), "{refusal}");
-    assert_eq!(fs::read(&live).unwrap(), before);
+    let copy = format!("{data}.db");
+    fs::write(&copy, &before).unwrap();
+    for (file, reason) in [(live, "among the node's own files"), (copy, "is not a backup")] {
+        let refusal = cleave(&["backup", &file, "--force", "--data", &data])
+            .failed(1)
+            .stderr;
+        assert!(refusal.contains(reason), "{refusal}");
+        assert_eq!(fs::read(&file).unwrap(), before);
+    }
 
     fs::write(home.data().join("databases/app.db"), [7; 8_192]).unwrap();
     let said = back_up(&home).ok().stderr;
