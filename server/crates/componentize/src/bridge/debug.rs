@@ -25,6 +25,11 @@ pub(super) fn append(rewritten: &mut Vec<u8>, original: &[u8], added: usize) -> 
     let new = Parts::read(rewritten)?;
     let mut addresses = DebugAddresses::default();
     for (old_body, new_body) in old.bodies.iter().zip(new.bodies.iter().skip(added)) {
+        // The engine gives the start of a body as the position of its first steps.
+        addresses.add(
+            new_body.range().start - new.code_start,
+            old_body.range().start - old.code_start,
+        );
         let (mut old_code, mut new_code) =
             (old_body.get_operators_reader()?, new_body.get_operators_reader()?);
         while !old_code.eof() {
