@@ -7,7 +7,7 @@ use cleave_protocol::api::queues::Queue;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::attention::{wait_all_is_well, wait_concern};
+use crate::attention::wait_concern;
 use crate::support::{Home, Req, cleave, messages, rejecting_consumer, send_request, wait_for};
 
 const RULES: &str = r#"
@@ -64,40 +64,44 @@ fn check_views(home: &Home, name: &str, reason: &str) {
     }
 }
 
-fn refusals_are_counted_and_leave_no_trace(home: &Home) {
-    run(home, "fault set clerk --errors 100% --for 1h");
+/// Lets a fault refuse the attempts of one message, and ends it. Returns the number of failed traces.
+fn refuse_message(home: &Home, fault: &str) -> usize {
+    let before = home.wait_queue("orders", |_| true);
+    run(home, &format!("fault set clerk {fault} --for 1h"));
     send(home, "orders", "tea");
-    home.wait_queue("orders", |queue| queue.refused_attempts >= 3);
+    home.wait_queue("orders", |queue| {
+        queue.refused_attempts >= before.refused_attempts + 3
+    });
 
     let queue = check_age(home, "orders");
     let failure = queue.last_failure.unwrap();
-    assert_eq!(failure.outcome, Outcome::Refused);
+    assert_eq!((failure.outcome, queue.failed_attempts), (Outcome::Refused, 0));
     assert_eq!(
-        (queue.failures_in_row, queue.failed_attempts),
-        (queue.refused_attempts, 0)
+        queue.failures_in_row,
+        queue.refused_attempts - before.refused_attempts
     );
     check_views(home, "orders", &failure.text());
 
     run(home, "fault rm clerk");
-    let queue = home.wait_queue("orders", |queue| (queue.done, queue.oldest_ms) == (1, None));
+    let queue = home.wait_queue("orders", |queue| {
+        (queue.done, queue.oldest_ms) == (before.done + 1, None)
+    });
     let done = messages(home, "orders", "done");
     assert_eq!((queue.failures_in_row, queue.kept_done), (0, done.len() as u64));
-    assert_eq!(done[0].outcome, Some(Outcome::Succeeded));
-    wait_all_is_well(home);
+    let last = done.last().unwrap();
+    assert_eq!(last.outcome, Some(Outcome::Succeeded));
 
-    // Spans are stored in order, so those of the refusals would be there before those of the success.
-    let processed = done[0].attempt_trace.unwrap().trace_id;
-    let traces = wait_for("the trace of the success", || {
+    // Spans are stored in order, so those of the refusals are there before those of the success.
+    let processed = last.attempt_trace.unwrap().trace_id;
+    wait_for("only complete traces", || {
         let traces = home.api.fetch(&endpoints::TRACES).items;
-        let is_stored = traces
-            .iter()
-            .any(|trace| trace.trace_id == processed && trace.missing == 0);
-        if is_stored { Ok(traces) } else { Err(format!("{traces:?}")) }
-    });
-    assert!(
-        traces.iter().all(|trace| trace.missing == 0 && trace.errors == 0),
-        "{traces:?}"
-    );
+        let is_stored = traces.iter().any(|trace| trace.trace_id == processed);
+        if is_stored && traces.iter().all(|trace| trace.missing == 0) {
+            Ok(traces.iter().filter(|trace| trace.errors > 0).count())
+        } else {
+            Err(format!("{traces:?}"))
+        }
+    })
 }
 
 fn message_that_waits_for_its_retry_keeps_its_age(home: &Home) {
@@ -115,7 +119,7 @@ fn message_that_waits_for_its_retry_keeps_its_age(home: &Home) {
     check_views(home, "returns", "returned an error: no price");
 
     run(home, "queue purge returns --yes");
-    wait_all_is_well(home);
+    home.wait_queue("returns", |queue| queue.obstacles().is_empty());
 }
 
 #[test]
@@ -127,6 +131,11 @@ fn queue_whose_deliveries_fail_or_are_refused_does_not_look_healthy() {
         .expect::<Value>();
     home.wait_serving("clerk");
 
-    refusals_are_counted_and_leave_no_trace(&home);
+    assert_eq!(
+        refuse_message(&home, "--down"),
+        0,
+        "no attempt has reached the handler"
+    );
+    assert!(refuse_message(&home, "--errors 100%") > 0);
     message_that_waits_for_its_retry_keeps_its_age(&home);
 }

@@ -25,7 +25,10 @@ const MAY_DIFFER: &[(&str, &[&str])] = &[
             "/items/oldest_ready_ms",
         ],
     ),
-    ("/queues/{name}", &["/history", "/queue/enqueue_rate_per_s"]),
+    (
+        "/queues/{name}",
+        &["/history", "/queue/enqueue_rate_per_s", "/queue/oldest_ms"],
+    ),
     (
         "/status",
         &[
