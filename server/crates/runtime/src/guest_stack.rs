@@ -6,6 +6,9 @@ use wasmtime::{FrameInfo, WasmBacktrace};
 use super::engine::FRAMES_MAX;
 use super::source_places::SourcePlaces;
 
+/// The exports that identify the module for indirect calls of imports, and the adapter for WASI 0.1.
+const GLUE_EXPORTS: [&str; 2] = ["$imports", "cabi_import_realloc"];
+
 /// Returns the frames, the innermost first.
 fn frames(backtrace: &WasmBacktrace) -> impl Iterator<Item = Frame<'_>> {
     backtrace.frames().iter().map(|frame| Frame {
@@ -19,7 +22,20 @@ fn frames(backtrace: &WasmBacktrace) -> impl Iterator<Item = Frame<'_>> {
 /// a host call. A function that has only just begun cannot have made that step.
 pub(super) fn sampled_frames(backtrace: &WasmBacktrace, is_late: bool) -> impl Iterator<Item = Frame<'_>> {
     let skips_first = is_late && matches!(backtrace.frames(), [first, _, ..] if has_just_begun(first));
-    frames(backtrace).skip(usize::from(skips_first))
+    let mut rest = backtrace
+        .frames()
+        .iter()
+        .enumerate()
+        .skip(usize::from(skips_first));
+    let first_own = rest.find(|(_, frame)| !is_glue(frame)).map_or(0, |(at, _)| at);
+    frames(backtrace).skip(first_own)
+}
+
+/// Returns true for a frame of a module that the tools put between a guest and the host. Its time is that of its caller.
+fn is_glue(frame: &FrameInfo) -> bool {
+    GLUE_EXPORTS
+        .iter()
+        .any(|name| frame.module().get_export(name).is_some())
 }
 
 /// The host calls the guest's allocator for the result of a host call.

@@ -36,6 +36,8 @@ struct Counts {
     total: u32,
     own_us: u64,
     total_us: u64,
+    /// The time in which it was the caller of the running function.
+    direct_us: u64,
     /// The last sample that had the function, so that recursion counts once.
     last_sample: u32,
 }
@@ -58,6 +60,9 @@ impl Samples {
             if depth == 0 {
                 counts.own += 1;
                 counts.own_us += time_us;
+            }
+            if depth == 1 {
+                counts.direct_us += time_us;
             }
             if counts.last_sample != sample {
                 counts.total += 1;
@@ -106,8 +111,9 @@ impl Samples {
             .take(LISTED_MAX)
             .filter(|(_, counts)| is_costly(counts.own_us, 1));
         let mut callers = all.split_off(running.count());
-        // A caller that has nearly all the time says nothing.
-        callers.retain(|(_, counts)| is_costly(counts.total_us, 5) && !is_costly(counts.total_us, 95));
+        // A caller that has nearly all the time says nothing, unless it is the innermost one.
+        let divides_time = |counts: &Counts| is_costly(counts.total_us, 5) && !is_costly(counts.total_us, 95);
+        callers.retain(|(_, counts)| divides_time(counts) || is_costly(counts.direct_us, 50));
         callers.sort_by_key(|(index, counts)| (Reverse(counts.total_us), *index));
         all.extend(callers.into_iter().take(LISTED_MAX));
 
@@ -199,6 +205,18 @@ mod tests {
         );
         assert_eq!(rows, [("hash", 90, 90), ("verify", 10, 30), ("sign", 0, 70)]);
         assert_eq!((profile.samples, profile.note), (100, None));
+    }
+
+    #[test]
+    fn only_the_innermost_caller_with_all_the_time_is_listed() {
+        let mut samples = Samples::default();
+        add(&mut samples, 10, &["random_get", "make_keys", "run", "main"]);
+
+        let functions = samples.profile().unwrap().functions;
+        assert_eq!(
+            Vec::from_iter(functions.iter().map(|one| &one.name)),
+            ["random_get", "make_keys"]
+        );
     }
 
     #[test]

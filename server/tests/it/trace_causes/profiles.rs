@@ -79,7 +79,7 @@ fn shares_are_those_of_the_planted_times() {
         let profile = spans(&home, &id).iter().find_map(Profile::of).unwrap();
         for (step, ns) in STEPS.into_iter().zip(measured_ns) {
             let function = profile.functions.iter().find(|function| function.name == step);
-            let share = function.map_or(0.0, |function| function.total_us as f64 / profile.time_us as f64);
+            let share = function.map_or(0.0, |function| function.own_us as f64 / profile.time_us as f64);
             assert!(
                 (share - ns / all_ns).abs() < 0.1,
                 "{step} of {measured_ns:?}: {shown}"
