@@ -132,7 +132,7 @@ fn queue_whose_deliveries_fail_or_are_refused_does_not_look_healthy() {
     home.wait_serving("clerk");
 
     assert_eq!(
-        refuse_message(&home, "--down"),
+        refuse_message(&home, "--from queue --errors 100%"),
         0,
         "no attempt has reached the handler"
     );

@@ -4,10 +4,10 @@ use cleave_chromium::Page;
 use cleave_protocol::api::queues::Queue;
 use http::Method;
 use serde_json::{Value, json};
-use tokio::task::block_in_place;
 
 use super::cleave;
 use super::gallery::Gallery;
+use super::resilience::run_off_thread;
 use crate::support::{Home, Req, card_form, messages, rejecting_consumer, send_request, wait_for};
 
 /// An address to which no e-mail can be sent.
@@ -138,7 +138,7 @@ pub(super) async fn delete_while_refused(page: &mut Page, home: &Home) {
     let send = |text: &str| {
         // The delay keeps it from being leased during a question.
         let message = json!({"text": text, "delay_ms": if text == "refused" { 0 } else { 3_600_000 }});
-        block_in_place(|| home.api.send(send_request("orders", &message))).expect::<Value>()["id"].as_i64()
+        run_off_thread(|| home.api.send(send_request("orders", &message))).expect::<Value>()["id"].as_i64()
     };
 
     send("refused");
@@ -158,7 +158,7 @@ pub(super) async fn delete_while_refused(page: &mut Page, home: &Home) {
         page.click(&format!("[data-action='{action}-really']")).await;
 
         wait_for("the deletion", || {
-            let left: Vec<_> = block_in_place(|| messages(home, "orders", "ready"))
+            let left: Vec<_> = run_off_thread(|| messages(home, "orders", "ready"))
                 .iter()
                 .map(|message| Some(message.id))
                 .collect();
