@@ -3,6 +3,7 @@
 use cleave_chromium::Chromium;
 use cleave_protocol::api::endpoints;
 
+use super::resilience::run_off_thread;
 use super::{run_scenario, screenshots_dir};
 use crate::support::{Home, Req, adding, plug};
 
@@ -13,7 +14,7 @@ const STATE_IS_STOPPED: &str = "document.querySelector('.facts .state')?.innerTe
 fn page_asks_again_for_a_new_canary_and_notices_a_deletion() {
     let home = Home::with(&[]).start();
     let send = |request: Req| {
-        let response = home.api.send(request);
+        let response = run_off_thread(|| home.api.send(request));
         assert!(response.status.is_success(), "{}", response.text());
     };
     let deploy = |name: &str, file: Vec<u8>| {
@@ -37,7 +38,7 @@ fn page_asks_again_for_a_new_canary_and_notices_a_deletion() {
         page.click("[data-action='stop-really']").await;
         let names_canary = "document.querySelector('.confirm')?.innerText.includes('Its canary')";
         page.wait_until("the second question", names_canary).await;
-        assert!(!home.wait_serving("sum").stopped);
+        assert!(!run_off_thread(|| home.wait_serving("sum")).stopped);
         page.click("[data-action='stop-really']").await;
         page.wait_until("the stop", STATE_IS_STOPPED).await;
 

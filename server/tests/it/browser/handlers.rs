@@ -117,7 +117,10 @@ pub(super) async fn upload(page: &mut Page) {
         .await;
     page.click("[data-action='delete']").await;
     let warning = page.text(".confirm").await;
-    assert!(warning.contains("/~hello/"), "{warning}");
+    assert!(
+        warning.contains("No route, queue or other handler leads to it."),
+        "{warning}"
+    );
     page.click("[data-action='delete-really']").await;
     page.wait_for("main[data-page='handlers']").await;
     page.wait_until(
