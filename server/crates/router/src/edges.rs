@@ -297,6 +297,11 @@ impl Edges {
         self.routes.lock().installed = Some(handlers.into_iter().collect());
     }
 
+    /// Drops the counters of removed handlers now, instead of with the next sample.
+    pub fn drop_ended(&self) {
+        drop(self.updated());
+    }
+
     pub(crate) fn has_ended(&self, key: &EdgeKey) -> bool {
         self.routes.lock().has_ended(key)
     }

@@ -90,6 +90,8 @@ impl Home {
         let _ = tokio::time::timeout(ROUTES_TIMEOUT, routed.wait_for(lacks_them)).await;
 
         self.clear_lab_data(removed).await;
+        // The participants of a lab can have thousands of edges.
+        self.edges.drop_ended();
         // The components are dropped. `LocalNode` does the same when it has unloaded their instances.
         let _ = tokio::task::spawn_blocking(|| cleave_os::system().release_memory()).await;
     }
