@@ -97,7 +97,6 @@ fn dead_mail_and_declined_card_are_marked_in_the_views_of_their_traces() {
             .await;
         page.wait_until("the summary", &has_text("[data-journey] h2", "A message is dead"))
             .await;
-        Gallery::new().take(&mut page, "trace-dead").await;
 
         page.goto(&declined).await;
         let row = "[data-handler='payment'][data-outcome='returned-error']";

@@ -85,7 +85,8 @@ fn render_layout(layout: &TraceLayout) -> String {
             row.outer.1
         );
         if let Some((start, end)) = row.inner {
-            let _ = write!(out, " within {start}..{end} at {}", string(row.node));
+            let node = Some(string(row.node)).filter(|node| !node.is_empty());
+            let _ = write!(out, " within {start}..{end} at {}", node.unwrap_or("?"));
         }
         if let Some(repeats) = &row.repeats {
             let _ = write!(out, " x{} {}", repeats.count, repeats.total_ns);
