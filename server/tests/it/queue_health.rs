@@ -17,6 +17,9 @@ sampling = "all"
 [queue.orders]
 handler = "clerk"
 
+[queue.offers]
+handler = "clerk"
+
 [queue.returns]
 handler = "clerk"
 backoff = "1h"
@@ -65,28 +68,20 @@ fn check_views(home: &Home, name: &str, reason: &str) {
 }
 
 /// Lets a fault refuse the attempts of one message, and ends it. Returns the number of failed traces.
-fn refuse_message(home: &Home, fault: &str) -> usize {
-    let before = home.wait_queue("orders", |_| true);
+fn refuse_message(home: &Home, name: &str, fault: &str) -> usize {
     run(home, &format!("fault set clerk {fault} --for 1h"));
-    send(home, "orders", "tea");
-    home.wait_queue("orders", |queue| {
-        queue.refused_attempts >= before.refused_attempts + 3
-    });
+    send(home, name, "tea");
+    home.wait_queue(name, |queue| queue.refused_attempts >= 3);
 
-    let queue = check_age(home, "orders");
+    let queue = check_age(home, name);
     let failure = queue.last_failure.unwrap();
     assert_eq!((failure.outcome, queue.failed_attempts), (Outcome::Refused, 0));
-    assert_eq!(
-        queue.failures_in_row,
-        queue.refused_attempts - before.refused_attempts
-    );
-    check_views(home, "orders", &failure.text());
+    assert_eq!(queue.failures_in_row, queue.refused_attempts);
+    check_views(home, name, &failure.text());
 
     run(home, "fault rm clerk");
-    let queue = home.wait_queue("orders", |queue| {
-        (queue.done, queue.oldest_ms) == (before.done + 1, None)
-    });
-    let done = messages(home, "orders", "done");
+    let queue = home.wait_queue(name, |queue| (queue.done, queue.oldest_ms) == (1, None));
+    let done = messages(home, name, "done");
     assert_eq!((queue.failures_in_row, queue.kept_done), (0, done.len() as u64));
     let last = done.last().unwrap();
     assert_eq!(last.outcome, Some(Outcome::Succeeded));
@@ -132,10 +127,10 @@ fn queue_whose_deliveries_fail_or_are_refused_does_not_look_healthy() {
     home.wait_serving("clerk");
 
     assert_eq!(
-        refuse_message(&home, "--from queue --errors 100%"),
+        refuse_message(&home, "orders", "--from queue --errors 100%"),
         0,
         "no attempt has reached the handler"
     );
-    assert!(refuse_message(&home, "--errors 100%") > 0);
+    assert!(refuse_message(&home, "offers", "--errors 100%") > 0);
     message_that_waits_for_its_retry_keeps_its_age(&home);
 }
