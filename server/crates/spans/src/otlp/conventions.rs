@@ -18,6 +18,7 @@ pub const EVENT_LEVEL: &str = "event";
 
 #[cfg(test)]
 mod tests {
+    use cleave_protocol::outcome::{OUTCOME, RETURNED_ERROR};
     use cleave_protocol::profile::PROFILE;
     use cleave_protocol::span::{CONNECT_NS, FAULT_NS, STACKTRACE, UNSAMPLED};
 
@@ -35,7 +36,15 @@ mod tests {
             .lines()
             .chain(external)
             .filter_map(|line| line.strip_prefix("pub const ")?.split('"').nth(1))
-            .chain([CONNECT_NS, FAULT_NS, PROFILE, STACKTRACE, UNSAMPLED]);
+            .chain([
+                CONNECT_NS,
+                FAULT_NS,
+                OUTCOME,
+                PROFILE,
+                RETURNED_ERROR,
+                STACKTRACE,
+                UNSAMPLED,
+            ]);
         let rows = DOCS
             .lines()
             .filter_map(|line| line.strip_prefix("| `")?.split('|').next())
