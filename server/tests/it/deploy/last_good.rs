@@ -1,6 +1,7 @@
 //! The last good version of a handler whose file is damaged, or does not fit the others.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 
 use super::next_steps::upload;
 use super::together::{deploy, release, total};
@@ -17,6 +18,8 @@ fn last_good_version_serves_after_a_restart_until_its_handler_is_removed() {
     cleave(&["handler", "rm", "removed", "--server", &home.url()]).ok();
 
     home.interrupt();
+    let copy = fs::metadata(home.data().join("last-good/kept.wasm")).unwrap();
+    assert_eq!(copy.permissions().mode() & 0o077, 0);
     for file in ["kept.wasm", "removed.wasm"] {
         fs::write(home.folder().join(file), "damaged").unwrap();
     }

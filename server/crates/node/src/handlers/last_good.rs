@@ -3,7 +3,9 @@
 //! A copy is written while its version loads, and gets its name when that version becomes active. It is deleted with its
 //! handler. A node works without these copies, so a failure to write one fails no deployment.
 
-use std::fs;
+use std::fs::{self, OpenOptions};
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -71,7 +73,13 @@ impl LastGood {
     fn write_copy(&self, bytes: &[u8]) -> std::io::Result<TempPath> {
         fs::create_dir_all(&self.0)?;
         let copy = temporary::path_in(&self.0)?;
-        fs::write(&copy, bytes)?;
+        // An uploaded file is private, because its code can have secrets.
+        let mut file = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&copy)?;
+        file.write_all(bytes)?;
         Ok(copy)
     }
 
