@@ -1,7 +1,6 @@
 //! Drawing of the waterfall: axis, grid, bars, labels and the critical path.
 
 use cleave_protocol::api::rows::RowBar;
-use cleave_protocol::readable::readable;
 
 use super::canvas::{CHAR_WIDTH, Canvas, TextStyle};
 use super::colours::Colours;
@@ -18,8 +17,8 @@ const TICK_SPACING_MIN: f64 = 105.0;
 const BAR_MIN: f64 = 3.0;
 /// Opacity of repeated calls that share a row.
 const REPEATS_OPACITY: f64 = 0.36;
-/// Maximum length of a reason beside its bar. The tooltip and the details have more.
-const REASON_CHARS_MAX: usize = 48;
+/// Maximum length of an outcome and its reason beside its bar. The tooltip and the details have more.
+const OUTCOME_CHARS_MAX: usize = 56;
 
 /// Returns the ticks that fit the width.
 fn axis_ticks(zoom: Zoom, width: f64) -> Vec<f64> {
@@ -150,8 +149,8 @@ impl RowPainter<'_> {
         if row.moved_ns.is_some() {
             text += ", clock corrected";
         }
-        if let Some(reason) = &row.reason {
-            text += &format!(" · {}", format::shortened(&readable(reason), REASON_CHARS_MAX));
+        if let Some(outcome) = row_ref.outcome_text() {
+            text += &format!(" · {}", format::shortened(&outcome, OUTCOME_CHARS_MAX));
         }
         self.draw_label(text, (outer, inner), (colours, fill, 1.0));
     }

@@ -8,7 +8,6 @@ use super::super::class;
 use super::{set_attribute, set_or_remove_attribute};
 use crate::format;
 use crate::waterfall::row_cache::RowRef;
-use crate::waterfall::titles::mark;
 
 /// Text node that is written only when the text changes.
 struct TextNode {
@@ -22,8 +21,7 @@ pub struct RowElement {
     indent: HtmlElement,
     handler: TextNode,
     label: (HtmlElement, TextNode),
-    /// Number of repeated calls, or the outcome of a single one.
-    badge: TextNode,
+    times: TextNode,
     fold_toggle: (HtmlElement, TextNode),
     node: TextNode,
     figure: TextNode,
@@ -73,7 +71,7 @@ impl RowElement {
         let words = append_element(&name, "span", "wf-words")?;
         let handler = TextNode::append_to(&append_element(&words, "b", "")?)?;
         let label = append_element(&words, "span", "soft wf-label")?;
-        let badge = TextNode::append_to(&append_element(&name, "span", "wf-times num")?)?;
+        let times = TextNode::append_to(&append_element(&name, "span", "wf-times num")?)?;
         let toggle = append_element(&name, "button", "twist")?;
         let node = append_element(&row, "span", "wf-node num faint")?;
         let lane = append_element(&row, "span", "wf-lane")?;
@@ -92,7 +90,7 @@ impl RowElement {
             indent,
             handler,
             label: (label.clone(), TextNode::append_to(&label)?),
-            badge,
+            times,
             fold_toggle: (toggle.clone(), TextNode::append_to(&toggle)?),
             node: TextNode::append_to(&node)?,
             figure,
@@ -134,7 +132,7 @@ impl RowElement {
         }
         for part in [
             &mut self.handler,
-            &mut self.badge,
+            &mut self.times,
             &mut self.node,
             &mut self.figure,
         ] {
@@ -205,8 +203,7 @@ impl RowElement {
             set_attribute(label, "title", row_ref.label());
         }
         let times = count.map(|count| format!("× {}", format::count(count)));
-        let badge = times.as_deref().or_else(|| mark(row_ref.outcome()));
-        self.badge.set_text(badge.unwrap_or_default());
+        self.times.set_text(times.as_deref().unwrap_or_default());
         self.node.set_text(row_ref.node());
         self.figure.set_text(&row_ref.description());
         self.update_fold_toggle(row.folded, row.below);
