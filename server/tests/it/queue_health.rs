@@ -52,7 +52,7 @@ fn check_age(home: &Home, name: &str) -> Queue {
     let queue = home.api.fetch(&endpoints::QUEUE.at(name)).queue;
     let ages = before_ms - sent_ms..=Clock::system().unix_ms() - sent_ms;
     assert!(
-        ages.contains(&queue.oldest_ms.unwrap().cast_signed()),
+        ages.contains(&queue.oldest_ms.expect("a message waits").cast_signed()),
         "{queue:?}"
     );
     queue
@@ -74,7 +74,7 @@ fn refuse_message(home: &Home, name: &str, fault: &str) -> usize {
     home.wait_queue(name, |queue| queue.refused_attempts >= 3);
 
     let queue = check_age(home, name);
-    let failure = queue.last_failure.unwrap();
+    let failure = queue.last_failure.expect("an attempt was refused");
     assert_eq!((failure.outcome, queue.failed_attempts), (Outcome::Refused, 0));
     assert_eq!(queue.failures_in_row, queue.refused_attempts);
     check_views(home, name, &failure.text());
@@ -83,11 +83,11 @@ fn refuse_message(home: &Home, name: &str, fault: &str) -> usize {
     let queue = home.wait_queue(name, |queue| (queue.done, queue.oldest_ms) == (1, None));
     let done = messages(home, name, "done");
     assert_eq!((queue.failures_in_row, queue.kept_done), (0, done.len() as u64));
-    let last = done.last().unwrap();
+    let last = done.last().expect("a message is done");
     assert_eq!(last.outcome, Some(Outcome::Succeeded));
 
     // Spans are stored in order, so those of the refusals are there before those of the success.
-    let processed = last.attempt_trace.unwrap().trace_id;
+    let processed = last.attempt_trace.expect("all traces are sampled").trace_id;
     wait_for("only complete traces", || {
         let traces = home.api.fetch(&endpoints::TRACES).items;
         let is_stored = traces.iter().any(|trace| trace.trace_id == processed);

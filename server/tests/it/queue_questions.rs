@@ -25,7 +25,7 @@ fn open_terminal() -> (File, OwnedFd) {
     // SAFETY: Both descriptors are open, and have no other owner.
     let ends = [user, program].map(|end| unsafe { OwnedFd::from_raw_fd(end) });
     // The processes of other tests do not inherit the copies.
-    let [user, program] = ends.map(|end| end.try_clone().unwrap());
+    let [user, program] = ends.map(|end| end.try_clone().expect("a descriptor is free"));
     (user.into(), program)
 }
 
@@ -35,11 +35,11 @@ fn agree(home: &Home, command: &str, meanwhile: impl FnOnce()) -> (String, Strin
     let running = Command::new(env!("CARGO_BIN_EXE_cleave"))
         .args(command.split(' '))
         .args(["--server", &home.url()])
-        .stdin(program.try_clone().unwrap())
+        .stdin(program.try_clone().expect("a descriptor is free"))
         .stderr(program)
         .stdout(Stdio::piped())
         .spawn()
-        .unwrap();
+        .expect("the command starts");
 
     let mut question = String::new();
     while !question.contains("[y/N]") {
@@ -50,14 +50,17 @@ fn agree(home: &Home, command: &str, meanwhile: impl FnOnce()) -> (String, Strin
     }
 
     meanwhile();
-    user.write_all(b"y\n").unwrap();
-    let output = running.wait_with_output().unwrap();
-    (question, String::from_utf8(output.stdout).unwrap())
+    user.write_all(b"y\n").expect("the terminal is open");
+    let output = running.wait_with_output().expect("the command ends");
+    (
+        question,
+        String::from_utf8(output.stdout).expect("the output is text"),
+    )
 }
 
 fn send(home: &Home, message: &Value) -> i64 {
     let sent: Value = home.api.send(send_request("orders", message)).expect();
-    sent["id"].as_i64().unwrap()
+    sent["id"].as_i64().expect("a message has an id")
 }
 
 fn ids(home: &Home, state: &str) -> Vec<i64> {
