@@ -3,6 +3,7 @@
 mod random_steps;
 
 use std::collections::BTreeSet;
+use std::fs;
 
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::experiments::{Experiment, Side};
@@ -191,6 +192,33 @@ fn lab_ends_only_its_own_faults(tab: Tab<'_>) {
     tab.change(&json!({"end-faults": ["checkout-1", "payment-1"]}));
     assert_eq!(delays(tab.api), before);
     tab.api.fetch(&endpoints::CLEAR_FAULTS);
+}
+
+#[test]
+fn lab_leaves_the_file_and_the_queue_of_a_user_with_its_name() {
+    let workspace = Workspace::new();
+    let command = [&DEMO[..], &["--data=kept"]].concat();
+    workspace.open(&command).running.stop_with_signal(libc::SIGKILL);
+
+    let data = workspace.work().join("kept");
+    let config = fs::read_to_string(data.join("cleave.toml")).unwrap();
+    let own_queue = "\n[queue.orders]\nhandler = 'search-1'\n";
+    fs::write(data.join("cleave.toml"), config + own_queue).unwrap();
+
+    let shop = workspace.open(&command);
+    let api = &shop.cleave;
+    let message = json!({"text": "an order", "delay_ms": 3_600_000});
+    accept(api, Req::to(&endpoints::SEND_MESSAGE.at("orders")), &message);
+    accept(api, Req::to(&endpoints::DEPLOY_LAB.at("pubsub")), &json!({}));
+
+    let own_file = data.join("handlers/search-1.wasm");
+    fs::write(&own_file, "the user's").unwrap();
+    api.fetch(&endpoints::DELETE_LAB.at("pubsub"));
+
+    assert!(own_file.exists() && !data.join("handlers/newsletter-1.wasm").exists());
+    let mut queues = api.fetch(&endpoints::QUEUES).items.into_iter();
+    let orders = queues.find(|queue| queue.name.as_str() == "orders");
+    assert_eq!(orders.map(|queue| queue.delayed), Some(1));
 }
 
 #[test]

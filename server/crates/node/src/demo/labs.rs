@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use cleave_embedded as embedded;
-use cleave_protocol::HandlerName;
 use cleave_protocol::api::handlers::Lab;
+use cleave_protocol::{HandlerName, QueueName};
 
 use super::content::Component;
 use super::install;
@@ -124,6 +124,14 @@ pub(crate) fn list() -> Vec<Lab> {
 pub(crate) fn participants(lab: &str) -> BTreeSet<HandlerName> {
     let roles = ROLES.iter().filter(|role| role.lab == lab);
     roles.flat_map(Role::names).collect()
+}
+
+/// Returns true if [`config`] gives a participant this queue.
+pub(crate) fn is_queue_of(participant: &HandlerName, queue: &QueueName) -> bool {
+    matches!(
+        queue.as_str().strip_prefix(participant.as_str()),
+        Some("" | "-inbox")
+    )
 }
 
 /// Installs the participants of a lab into a data directory.
@@ -247,6 +255,14 @@ mod tests {
             .iter()
             .filter(|role| !matches!(role.queues, Queues::Subscription(_)));
         assert!(protocols.flat_map(Role::handlers).all(has_grant));
+    }
+
+    #[test]
+    fn every_configured_queue_belongs_to_its_participant() {
+        let config = Config::parse(&config()).unwrap();
+        for (queue, consumer) in &config.queue.consumers {
+            assert!(is_queue_of(consumer.handler.as_ref().unwrap(), queue), "{queue}");
+        }
     }
 
     #[test]

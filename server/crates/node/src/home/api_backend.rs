@@ -79,9 +79,8 @@ impl Home {
     }
 
     async fn remove_lab(&self, name: &str) -> Result<(), Rejection> {
-        let participants = labs::participants(name);
-        let paths = Vec::from_iter(participants.iter().map(|name| self.handlers.listed_path(name)));
-        self.remove_files(&paths).await.map(drop)
+        let participants = Vec::from_iter(labs::participants(name));
+        self.remove_lab_files(participants).await
     }
 
     /// Replaces the instances of a handler on every node, and the processes of its child nodes. Returns false if it

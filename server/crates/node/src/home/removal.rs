@@ -17,7 +17,7 @@ use cleave_protocol::{HandlerName, QueueName};
 use cleave_queue_engines::Selection;
 
 use super::Home;
-use crate::demo::labs;
+use crate::demo::{labs, unchanged_handlers};
 
 /// Timeout for the routes without a removed handler. A change of the placement can delay them.
 const ROUTES_TIMEOUT: Duration = Duration::from_secs(45);
@@ -42,6 +42,15 @@ impl Home {
                 format!("the file is deleted, but its handler is not gone after {REMOVAL_TIMEOUT:?}");
             Rejection::new(reason, "check its state with `cleave status`")
         })
+    }
+
+    /// Removes participants of labs. A file that the user has written or changed stays, because it may be the only copy.
+    pub(super) async fn remove_lab_files(&self, names: Vec<HandlerName>) -> Result<(), Rejection> {
+        let data = self.data.clone();
+        let files = tokio::task::spawn_blocking(move || unchanged_handlers(&data, &names))
+            .await
+            .map_err(|error| Rejection::new(error.to_string(), "then try again"))?;
+        self.remove_files(&files).await.map(drop)
     }
 
     fn delete_files(&self, paths: &[PathBuf]) -> Result<bool, Rejection> {
@@ -109,7 +118,9 @@ impl Home {
     }
 
     async fn clear_participant(&self, name: &HandlerName) -> anyhow::Result<()> {
-        for queue in self.queues_of(name) {
+        // The user can have given it other queues, for a handler of their own with this name.
+        let queues = self.queues_of(name).into_iter();
+        for queue in queues.filter(|queue| labs::is_queue_of(name, queue)) {
             self.stores.queues.delete(&Selection::all(queue)).await?;
         }
         Ok(self.stores.state.clear(name, labs::STATE_BUCKET).await?)

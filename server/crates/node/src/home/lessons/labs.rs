@@ -13,7 +13,6 @@ use cleave_protocol::api::handlers::Lab;
 use cleave_protocol::api::lessons::LessonNumber;
 use parking_lot::Mutex;
 
-use crate::demo::unchanged_handlers;
 use crate::former_names;
 use crate::home::Home;
 
@@ -127,12 +126,8 @@ impl Home {
             return;
         }
 
-        let (data, wanted) = (self.data.clone(), names.clone());
-        let Ok(files) = tokio::task::spawn_blocking(move || unchanged_handlers(&data, &wanted)).await else {
-            return;
-        };
-        match self.remove_files(&files).await {
-            Ok(_) => self.leased_labs.forget(&self.data, &names),
+        match self.remove_lab_files(names.clone()).await {
+            Ok(()) => self.leased_labs.forget(&self.data, &names),
             Err(error) => tracing::warn!("a lab cannot be removed: {error}"),
         }
     }
