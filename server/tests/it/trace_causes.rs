@@ -199,15 +199,20 @@ fn two_functions_get_their_shares_of_a_slow_call() {
         wait_shown(&home, &id, "Costliest functions of pricing");
 
         let profile = spans(&home, &id).iter().find_map(Profile::of).unwrap();
-        let share = |name: &str| {
+        let [sign, verify] = ["sign", "verify"].map(|name| {
             let function = profile.functions.iter().find(|function| function.name == name);
-            function.map_or(0.0, |function| function.total_us as f64 / profile.time_us as f64)
-        };
-        assert_eq!(profile.functions[0].name, "count");
-        assert!(
-            (share("sign") - 0.7).abs() < 0.1 && (share("verify") - 0.3).abs() < 0.1,
-            "{profile:?}"
-        );
+            function.unwrap_or_else(|| panic!("no {name}: {profile:?}"))
+        });
+        // A stall adds its time to one of the two, but only one sample. `profiles` compares the times with a clock.
+        for (function, planted) in [(sign, 0.7), (verify, 0.3)] {
+            let share = f64::from(function.total) / f64::from(profile.samples);
+            assert!((share - planted).abs() < 0.1, "{profile:?}");
+        }
+
+        let count = &profile.functions[0];
+        assert_eq!(count.name, "count");
+        // Each time is rounded to a µs.
+        assert!(sign.total_us + verify.total_us + 2 >= count.own_us, "{profile:?}");
     }
 }
 

@@ -48,6 +48,7 @@ fn page_asks_again_for_a_new_canary_and_notices_a_deletion() {
         )
         .await;
         page.wait_for("[data-action='restart']").await;
+        assert_eq!(page.take_console_errors().await, [""; 0]);
 
         send(Req::to(&endpoints::DELETE_HANDLER.at("sum")));
         page.wait_for("[data-finding='gone']").await;
@@ -60,6 +61,11 @@ fn page_asks_again_for_a_new_canary_and_notices_a_deletion() {
         page.wait_for("[data-action='delete']").await;
 
         page.goto(&format!("{}/handlers/shop", home.url())).await;
+        let mut complaints = page.take_console_errors().await;
+        // A poll can reach the node between the deletion and the moment at which the page learns of it.
+        complaints.retain(|complaint| !complaint.contains(" 404 "));
+        assert_eq!(complaints, [""; 0]);
+
         page.click("[data-action='deploy-parts']").await;
         page.wait_for("[aria-label='Parts'] a[data-handler='shop-prices']")
             .await;

@@ -6,6 +6,7 @@ use cleave_chromium::{Chromium, Page};
 use cleave_protocol::api::endpoints;
 use serde_json::json;
 
+use super::super::resilience::run_off_thread;
 use super::super::{run_scenario, screenshots_dir};
 use super::{complete_all, complete_step, deploy};
 use crate::demo::DemoProcess;
@@ -71,10 +72,45 @@ async fn wait_for_response(page: &mut Page, path: &str, condition: &str) {
         .await;
 }
 
+/// A page that is unloaded shortens its lease to 10 s. This script decides how that time passes: it outlasts any reload,
+/// and is over at once after `prepareClosing()`, which also lets no other renewal arrive later.
+const UNLOAD_CONTROL: &str = "(() => {
+    const fetchReal = window.fetch;
+    const renewals = [];
+    let isClosing = false;
+
+    window.fetch = (url, init) => {
+        if (init?.method !== 'PUT' || !String(url).includes('/lessons/')) return fetchReal(url, init);
+        if (init.keepalive && JSON.parse(init.body).expires_in_ms === 10000) {
+            return fetchReal(url, { ...init, body: JSON.stringify({ expires_in_ms: isClosing ? 1 : 90000 }) });
+        }
+        if (isClosing) return new Promise(() => {});
+        renewals.push(fetchReal(url, init));
+        return renewals.at(-1);
+    };
+    window.prepareClosing = () => (isClosing = true, Promise.allSettled(renewals).then(() => true));
+})()";
+
+/// Closes the page. The browser goes on until its last request has arrived.
+async fn close_and_wait_for_expiry(page: &mut Page, url: &str) {
+    let api = Client::new(url.trim_start_matches("http://"));
+    let placement = || run_off_thread(|| api.fetch(&endpoints::PLACEMENT));
+    assert!(placement().after_tour.is_some());
+
+    page.wait_until("the last renewal", "prepareClosing()").await;
+    page.goto("about:blank").await;
+    wait_for("the lease to expire", || {
+        let status = placement();
+        let has_ended = status.after_tour.is_none() && status.actual == status.file;
+        has_ended.then_some(()).ok_or_else(|| format!("{status:?}"))
+    });
+}
+
 #[test]
 #[ignore = "needs browser"]
 fn changes_survive_a_reload_and_end_with_leaving_or_closing() {
     let scenario = async |page: &mut Page, url: &str| {
+        page.add_init_script(UNLOAD_CONTROL).await;
         page.goto(&format!("{url}/labs/paxos/1")).await;
         deploy(page).await;
         page.wait_for("[data-action='do-1']").await;
@@ -96,15 +132,9 @@ fn changes_survive_a_reload_and_end_with_leaving_or_closing() {
         page.wait_for("[data-action='undo']").await;
         page.goto(&format!("{url}/learn/3")).await;
         page.wait_for("[data-action='undo']").await;
-        page.goto("about:blank").await;
+        close_and_wait_for_expiry(page, url).await;
     };
-    with_demo(scenario, |api| {
-        wait_for("the lease to expire", || {
-            let status = api.fetch(&endpoints::PLACEMENT);
-            let has_ended = status.after_tour.is_none() && status.actual == status.file;
-            has_ended.then_some(()).ok_or_else(|| format!("{status:?}"))
-        });
-    });
+    with_demo(scenario, |_| ());
 }
 
 #[test]

@@ -218,9 +218,12 @@ impl Scenario<'_> {
 }
 
 /// Returns the resident memory of all nodes. Their proportional size would depend on other tests, which share the binary.
+/// The figure in the API is that of the last periodic measurement, which can precede the first request.
 fn memory_bytes(api: &Client) -> u64 {
     let nodes = api.fetch(&endpoints::NODES).items.into_iter();
-    nodes.filter_map(|node| node.resident_bytes).sum()
+    nodes
+        .filter_map(|node| cleave_os::system().resident_bytes(node.pid))
+        .sum()
 }
 
 #[test]
@@ -253,6 +256,7 @@ fn node_has_only_the_settings_of_the_operator_and_its_former_memory_afterwards()
     }
     wait_for(&format!("at most 20 % more than {first_bytes} bytes"), || {
         let bytes = memory_bytes(api);
+        eprintln!("{bytes} bytes after {first_bytes}");
         (bytes <= first_bytes + first_bytes / 5)
             .then_some(())
             .ok_or_else(|| bytes.to_string())
