@@ -151,12 +151,14 @@ impl Lesson {
 
         let ended = api::fetch(&endpoints::END_LESSON.at(id)).await;
         self.update("", false);
-        ended.map_err(|problem| {
-            let seconds = EXPIRES_IN_MS_MAX / 1_000;
-            format!(
-                "{} The changes end by themselves within {seconds} s.",
-                problem_text(problem)
-            )
-        })
+        match ended {
+            // A lease that has expired is unknown.
+            Err(problem) if problem.status != 404 => Err(format!(
+                "{} The changes end by themselves within {} s.",
+                problem_text(problem),
+                EXPIRES_IN_MS_MAX / 1_000
+            )),
+            _ => Ok(()),
+        }
     }
 }

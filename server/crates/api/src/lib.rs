@@ -291,8 +291,8 @@ pub trait LessonApi: Send + Sync + 'static {
     /// Leaves participants to the operator, so that no lesson removes them.
     fn release(&self, handlers: Vec<HandlerName>) -> BoxFuture<'_, ()>;
 
-    /// Ends a lesson, and waits for the end of its changes.
-    fn end(&self, id: String) -> BoxFuture<'_, ()>;
+    /// Ends a lesson, and waits for the end of its changes. Returns false if there is no such lesson.
+    fn end(&self, id: String) -> BoxFuture<'_, bool>;
 }
 
 /// Interface of the cluster for the API.

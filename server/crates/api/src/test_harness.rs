@@ -208,8 +208,8 @@ impl LessonApi for NoLessons {
         Box::pin(async {})
     }
 
-    fn end(&self, _: String) -> BoxFuture<'_, ()> {
-        Box::pin(async {})
+    fn end(&self, _: String) -> BoxFuture<'_, bool> {
+        Box::pin(async { false })
     }
 }
 

@@ -46,7 +46,11 @@ pub(super) async fn change(
     app.lessons.change(id, change).await.map(Json)
 }
 
-pub(super) async fn end(app: AppState, PathParam(id): PathParam<String>) -> StatusCode {
-    app.lessons.end(id).await;
-    StatusCode::NO_CONTENT
+pub(super) async fn end(app: AppState, PathParam(id): PathParam<String>) -> Result<StatusCode, ApiError> {
+    if !app.lessons.end(id.clone()).await {
+        return Err(ApiError::not_found(format!(
+            "there is no lesson `{id}`; if its lease has ended, so have its changes"
+        )));
+    }
+    Ok(StatusCode::NO_CONTENT)
 }

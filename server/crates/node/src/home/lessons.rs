@@ -124,12 +124,13 @@ impl LessonApi for Lessons {
         async move { self.home.release_participants(&handlers).await }.boxed()
     }
 
-    fn end(&self, id: String) -> BoxFuture<'_, ()> {
+    fn end(&self, id: String) -> BoxFuture<'_, bool> {
         let lease = self.leases.lock().remove(&id);
         Box::pin(async move {
-            let Some(lease) = lease else { return };
+            let Some(lease) = lease else { return false };
             lease.expiry.send_replace(Instant::now());
             lease.expiry.closed().await;
+            true
         })
     }
 }

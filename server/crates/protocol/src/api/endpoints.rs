@@ -341,7 +341,7 @@ endpoints! {
     RENEW_LESSON: PUT "/lessons/{id}", Operate, body lessons::LessonRenewal => lessons::Lesson;
     /// Changes the node until the lesson ends.
     CHANGE_LESSON: POST "/lessons/{id}/changes", Operate, body lessons::LessonChange => lessons::Lesson;
-    /// Ends a lesson with all its changes, unless it has ended.
+    /// Ends a lesson with all its changes.
     END_LESSON: DELETE "/lessons/{id}", Operate => ();
 
     ["Machines"]
