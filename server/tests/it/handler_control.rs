@@ -74,6 +74,14 @@ fn stopped_handler_keeps_its_place_and_is_called_stopped() {
             "{text}"
         );
     }
+    wait_for("the failed call on its edge", || {
+        let edges = home.api.fetch(&endpoints::EDGES).items;
+        let edge = edges.iter().find(|edge| edge.callee.as_str() == "payment");
+        let counts = edge.map(|edge| (edge.caller.as_str(), edge.calls, edge.errors));
+        (counts == Some(("checkout", 1, 1)))
+            .then_some(())
+            .ok_or_else(|| format!("{edge:?}"))
+    });
     let handlers = home.handlers();
     let question = Withdrawal::Deletion.question(&"email".parse().unwrap(), &handlers);
     assert!(question.contains("Calls from `checkout` will wait"), "{question}");

@@ -277,10 +277,13 @@ impl Router {
         Ok(attempt)
     }
 
-    /// Records the span of a call that has failed before it had a target.
+    /// Records a call that has failed before it had a target.
     fn unrouted(&self, call: &Call, entered: Instant, error: CallError) -> CallError {
         let error = mark_refused_delivery(call, error);
-        if call.trace.sampled || self.unrouted_spans.admits_failure() {
+        let table = self.table.load();
+        if let Some(callee) = table.intended_callee(call).filter(|_| error.is_stopped()) {
+            self.record_stopped(call, callee, entered, &error);
+        } else if call.trace.sampled || self.unrouted_spans.admits_failure() {
             self.record_standalone_span(SpanFields::from_call(call), None, entered, Err(&error));
         }
         error

@@ -19,6 +19,7 @@ use super::bound_route::BoundRoute;
 use super::held_span::HeldSpan;
 use super::table::Route;
 use super::{Attempt, RECORDED_ARGS_BYTES_MAX, Router};
+use crate::edges::{CallStatus, EdgeKey};
 
 impl Router {
     pub(super) fn open_span(
@@ -78,6 +79,19 @@ impl Router {
         entered: Instant,
         outcome: Result<SpanStatus, &CallError>,
     ) {
+        let is_left_out = |error: &&CallError| is_unsent_delivery(span_fields.caller, error);
+        if !outcome.as_ref().is_err_and(is_left_out) {
+            span_fields.end(self.standalone_span(span_fields, route_and_transport, entered, outcome));
+        }
+    }
+
+    fn standalone_span(
+        &self,
+        span_fields: SpanFields<'_>,
+        route_and_transport: Option<(&Route, Transport)>,
+        entered: Instant,
+        outcome: Result<SpanStatus, &CallError>,
+    ) -> OpenSpan {
         let SpanFields {
             caller,
             function,
@@ -86,12 +100,6 @@ impl Router {
             decision,
             held: _,
         } = span_fields;
-        if outcome
-            .as_ref()
-            .is_err_and(|error| is_unsent_delivery(caller, error))
-        {
-            return;
-        }
 
         let name = Arc::from(function.to_string());
         let mut span = OpenSpan::begin_at(&self.recorder, trace, SpanKind::Client, caller, &name, entered);
@@ -116,7 +124,35 @@ impl Router {
             Err(error) => record.fail(error),
         }
         add_decision(&mut span, decision);
-        span_fields.end(span);
+        span
+    }
+
+    /// Counts a call to a stopped handler on its edge, and records its span. Such a call has no route.
+    pub(super) fn record_stopped(
+        &self,
+        call: &Call,
+        callee: &HandlerName,
+        entered: Instant,
+        error: &CallError,
+    ) {
+        // The message only waits.
+        if is_unsent_delivery(&call.caller, error) {
+            return;
+        }
+
+        let key = EdgeKey::new(&call.caller, callee, &call.function.interface);
+        let counters = self.edges.counters(&key);
+        // The edge keeps its transport, as the handler keeps its place. But this call was not queued.
+        let transport = match counters.transport() {
+            Transport::Queue => Transport::Direct,
+            last => last,
+        };
+        counters.record_empty(transport, CallStatus::Failed, Duration::ZERO);
+
+        if call.trace.sampled || counters.keeps_span(true, Duration::ZERO) {
+            let mut span = self.standalone_span(SpanFields::from_call(call), None, entered, Err(error));
+            span.span_mut().peer = Some(callee.clone());
+        }
     }
 
     /// Counts a call on its edge that has failed before it was sent, and records its span.

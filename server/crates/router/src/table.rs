@@ -468,6 +468,12 @@ impl RouteTable {
         Ok(self.resolve_callee(call, callee, served))
     }
 
+    /// Returns the handler that a call which is not queued is meant for, whether it runs or not.
+    pub(super) fn intended_callee<'t>(&'t self, call: &'t Call) -> Option<&'t HandlerName> {
+        let named = call.handler.as_ref();
+        named.or_else(|| self.provider(&call.caller, &call.function.interface))
+    }
+
     fn check_is_not_stopped(&self, callee: &HandlerName) -> Result<(), CallError> {
         if self.stopped.contains(callee) {
             let message = format!("`{callee}` is stopped; run `cleave handler start {callee}`");
