@@ -124,8 +124,10 @@ fn every_outcome_is_the_same_in_all_views_together_and_apart() {
         for outcome in Outcome::ALL {
             let case = cause(&home, outcome, undeliverable);
             views::check(&home, &case, outcome);
-            // No call is sent along the edge to a stopped handler.
-            if matches!(outcome, Outcome::Failed | Outcome::Refused) {
+            if matches!(outcome, Outcome::Failed | Outcome::Refused | Outcome::Stopped) {
+                let rows = complete_rows(&home, case.trace);
+                let callee = &rows.words[row_of(&rows, case.label).handler as usize];
+                assert_eq!(callee, "ad", "{outcome}");
                 failed_ads.push(case.trace);
             }
         }
@@ -133,6 +135,7 @@ fn every_outcome_is_the_same_in_all_views_together_and_apart() {
         views::check_failures_of_edge(&home, ("frontend", "ad"), since_ms, failed_ads);
         check_order_of_dead_mail(&home, undeliverable);
         check_retries_of_a_call(&home);
+        check_order_of_waiting_mail(&home);
     }
 }
 
@@ -149,7 +152,7 @@ fn check_order_of_dead_mail(home: &Home, order: TraceId) {
             Outcome::Dead
         ]
     );
-    assert_eq!(path.outcome, Outcome::Dead);
+    assert_eq!((path.outcome, path.unattempted), (Outcome::Dead, 0));
     assert!(
         path.reason
             .is_some_and(|reason| reason.contains("invalid-recipient"))
@@ -177,6 +180,25 @@ fn check_order_of_dead_mail(home: &Home, order: TraceId) {
         activities.contains(&Activity::Delivering) && !activities.contains(&Activity::Sending),
         "{activities:?}"
     );
+}
+
+/// The path of a request counts its message until that has had an attempt.
+fn check_order_of_waiting_mail(home: &Home) {
+    let legs_and_unattempted = |order: TraceId, expected: (usize, u32)| {
+        wait_for("the path of the order", || {
+            let path = home.api.fetch(&endpoints::TRACE_PATH.at(order));
+            let is_expected = (path.legs.len(), path.unattempted) == expected;
+            is_expected.then_some(()).ok_or_else(|| format!("{path:?}"))
+        });
+    };
+
+    run(home, &["queue", "pause", MAILS]);
+    let order = order(home, "", "");
+    complete_rows(home, order);
+    legs_and_unattempted(order, (1, 1));
+
+    run(home, &["queue", "resume", MAILS]);
+    legs_and_unattempted(order, (2, 0));
 }
 
 fn check_retries_of_a_call(home: &Home) {

@@ -28,6 +28,7 @@ pub fn trace_title(summary: &TraceSummary) -> String {
 pub fn path_title(path: &TracePath) -> String {
     let end = format::duration(path.end_ns);
     match path.outcome {
+        Outcome::Succeeded if path.unattempted > 0 => return describe_unattempted(path),
         Outcome::Succeeded => {}
         Outcome::Dead => return format!("A message is dead after {end}"),
         Outcome::Retried => {
@@ -48,6 +49,12 @@ pub fn path_title(path: &TracePath) -> String {
             format::queue_delay(waited)
         ),
     }
+}
+
+/// Returns how many messages of a path have no trace: `1 message has no recorded attempt`.
+pub fn describe_unattempted(path: &TracePath) -> String {
+    let messages = format::plural(path.unattempted.into(), "message has", "messages have");
+    format!("{messages} no recorded attempt")
 }
 
 /// Returns the label of an outcome, unless it is a success.
@@ -104,6 +111,19 @@ mod tests {
     }
 
     #[test]
+    fn path_with_a_waiting_message_has_not_finished() {
+        let path = TracePath {
+            legs: Vec::new(),
+            end_ns: 1,
+            is_cut: false,
+            outcome: Outcome::Succeeded,
+            reason: None,
+            unattempted: 2,
+        };
+        assert_eq!(path_title(&path), "2 messages have no recorded attempt");
+    }
+
+    #[test]
     fn titles_name_every_outcome_but_a_success() {
         for outcome in Outcome::ALL {
             let trace = trace_title(&TraceSummary {
@@ -116,6 +136,7 @@ mod tests {
                 is_cut: false,
                 outcome,
                 reason: None,
+                unattempted: 0,
             });
 
             for title in [&trace, &path] {

@@ -28,6 +28,9 @@ pub struct TracePath {
     /// Error of that attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// Number of sent messages without a recorded attempt. They wait, or they or their traces were deleted.
+    #[serde(default)]
+    pub unattempted: u32,
 }
 
 /// One trace on the path.

@@ -5,13 +5,14 @@
 //! - Each trace appears once, also if links form a cycle.
 //! - The path has at most `SEGMENTS_MAX` traces and `HOPS_MAX` queues in a row.
 //! - If a trace sends several messages, the branch that ends last is the critical one.
+//! - A message without a recorded attempt has no trace on the path, so it is counted.
 
 use std::collections::{BTreeMap, HashSet};
 
 use cleave_call::telemetry::fields;
 use cleave_protocol::api::path::{HOPS_MAX, PathPart, PathSegment, PathStart, SEGMENTS_MAX, TracePath};
 use cleave_protocol::api::traces::LinkedTrace;
-use cleave_protocol::{Outcome, TraceId};
+use cleave_protocol::{HandlerName, Outcome, SpanKind, TraceId, Transport};
 
 use super::rows::TraceLayout;
 use crate::store::read::StoredTrace;
@@ -33,12 +34,14 @@ impl Traces {
             is_cut: false,
             outcome: Outcome::Succeeded,
             reason: None,
+            unattempted: 0,
         };
         let mut last_attempts = BTreeMap::new();
         let mut visited = HashSet::from([first]);
         let mut waiting = vec![(0_u32, 0_usize, layout)];
         while let Some((at, hops, layout)) = waiting.pop() {
             let mut links = self.links(layout.columns.trace_id).await?;
+            let unattempted = count_unattempted(&layout, &links);
             links.retain(|link| link.follows && visited.insert(link.trace_id));
             for link in links {
                 if path.legs.len() >= SEGMENTS_MAX || hops >= HOPS_MAX {
@@ -61,6 +64,10 @@ impl Traces {
                 let message = self.message_of(&next, &next_laid).await?;
                 last_attempts.insert(message, (next.summary.outcome, next.summary.error));
                 waiting.push((place, hops + 1, next_laid));
+            }
+            // A trace with too many messages for the path may also have more links than were read.
+            if !path.is_cut {
+                path.unattempted += unattempted;
             }
         }
         mark_critical_legs(&mut path);
@@ -98,6 +105,31 @@ impl Traces {
         }
         Ok(first)
     }
+}
+
+/// Returns the number of messages that a trace has sent, and that neither another trace nor this one continues.
+fn count_unattempted(layout: &TraceLayout, links: &[LinkedTrace]) -> u32 {
+    let is_continued = |at: usize| {
+        let is_next = |link: &LinkedTrace| link.follows && link.here.0 == layout.columns.id[at];
+        let is_consumer = |child: &u32| layout.columns.kind(*child as usize) == SpanKind::Consumer;
+        links.iter().any(is_next) || layout.tree.children(at).iter().any(is_consumer)
+    };
+    let unattempted =
+        (0..layout.columns.len()).filter(|at| stores_message(layout, *at) && !is_continued(*at));
+    u32::try_from(unattempted.count()).unwrap_or(u32::MAX)
+}
+
+/// Returns true if a queue of Cleave has accepted a message in this span: from a queued call, a guest, a schedule or
+/// the API.
+fn stores_message(layout: &TraceLayout, at: usize) -> bool {
+    let columns = &layout.columns;
+    let is_of_queue = || columns.text(columns.handler[at]) == HandlerName::queue().as_str();
+    let is_send = match columns.kind(at) {
+        SpanKind::Producer => columns.transport(at) == Some(Transport::Queue) || is_of_queue(),
+        SpanKind::Server => is_of_queue(),
+        SpanKind::Client | SpanKind::Consumer | SpanKind::Internal => false,
+    };
+    is_send && columns.outcome(at).is_success()
 }
 
 /// Returns the time when a message was sent, relative to the start of its trace. This is the end of the span that sent
@@ -178,8 +210,6 @@ fn mark_critical_legs(path: &mut TracePath) {
 
 #[cfg(test)]
 mod tests {
-    use cleave_protocol::HandlerName;
-
     use super::*;
 
     fn leg(from: Option<u32>, start_ns: u64, end_ns: u64) -> PathSegment {
@@ -211,6 +241,7 @@ mod tests {
             is_cut: false,
             outcome: Outcome::Succeeded,
             reason: None,
+            unattempted: 0,
         };
         mark_critical_legs(&mut path);
         path.legs.iter().map(|leg| leg.is_critical).collect()

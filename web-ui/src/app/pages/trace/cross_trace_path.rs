@@ -12,7 +12,7 @@ use crate::app::components::prose;
 use crate::app::optional::OptionalSignal;
 use crate::format;
 use crate::route::Route;
-use crate::waterfall::titles::{mark, path_title};
+use crate::waterfall::titles::{describe_unattempted, mark, path_title};
 
 const WIDTH: f64 = 1_000.0;
 const LEG_HEIGHT: f64 = 34.0;
@@ -20,9 +20,10 @@ const LEG_HEIGHT: f64 = 34.0;
 /// Returns the timeline, or nothing if the trace uses no queue.
 pub fn view(state: TraceState) -> AnyView {
     let path: RwSignal<Option<TracePath>> = RwSignal::new(None);
-    let links = Memo::new(move |_| state.head.map_or(0, |head| head.linked.len()));
+    // A message that still waits has no link, so only the path tells if the trace uses a queue.
+    let parts = Memo::new(move |_| state.head.map(|head| (head.summary.spans, head.linked.len())));
     Effect::new(move |_| {
-        if links.get() == 0 {
+        if parts.get().is_none() {
             return;
         }
         spawn_local(async move {
@@ -34,7 +35,7 @@ pub fn view(state: TraceState) -> AnyView {
     (move || {
         path.with(|path| {
             path.as_ref()
-                .filter(|path| path.legs.len() > 1)
+                .filter(|path| path.legs.len() > 1 || path.unattempted > 0)
                 .map(|path| drawing(state, path))
         })
     })
@@ -56,6 +57,9 @@ fn drawing(state: TraceState, path: &TracePath) -> AnyView {
         .reason
         .as_ref()
         .map(|text| view! { <p class="small bad">{prose::with_code(text)}</p> });
+    // The title has them only if no other message has failed.
+    let unattempted = (path.unattempted > 0 && !path.outcome.is_success())
+        .then(|| view! { <p class="small soft">{describe_unattempted(path)}"."</p> });
     let more = path
         .is_cut
         .then(|| view! { <p class="small soft">"Not all are shown."</p> });
@@ -63,6 +67,7 @@ fn drawing(state: TraceState, path: &TracePath) -> AnyView {
         <section class="card journey" data-journey=path.legs.len().to_string()>
             <div class="card-head"><h2>{path_title(path)}</h2></div>
             {reason}
+            {unattempted}
             <div class="journey-lanes">
                 <div class="journey-names">{names}</div>
                 <svg class="journey-time" viewBox=format!("0 0 {WIDTH} {height}") preserveAspectRatio="none" height=height aria-hidden="true">{legs}</svg>
