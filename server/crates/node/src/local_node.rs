@@ -18,6 +18,7 @@ use cleave_protocol::parts::ProcessId;
 use cleave_protocol::transport::TransportConfig;
 use cleave_protocol::{HandlerName, NodeName, TransportChoice, TypeHash, http_call};
 use cleave_router::{RouteTable, Router, Target};
+use cleave_runtime::artifact::Artifact;
 use cleave_runtime::{HandlerPolicy, Runtime};
 use cleave_transport::{CodecLoopback, ExportEntry, PeerTransport};
 use parking_lot::Mutex;
@@ -286,9 +287,11 @@ impl LocalNode {
             if routes.generation != generation {
                 return;
             }
-            if local_node.unload_unassigned(&served_by(&routes, &local_node.node)) {
-                // The allocator would keep what their instances and their code have used.
-                let _ = tokio::task::spawn_blocking(|| cleave_os::system().release_memory()).await;
+            let unloaded = local_node.unload_unassigned(&served_by(&routes, &local_node.node));
+            if !unloaded.is_empty() {
+                // The allocators would keep what their instances and their code have used.
+                let runtime = Arc::clone(&local_node.runtime);
+                let _ = tokio::task::spawn_blocking(move || runtime.release_memory(unloaded)).await;
             }
             // `UNLOAD_GRACE` has passed already.
             let rest = ACCESS_GRACE.saturating_sub(UNLOAD_GRACE);
@@ -302,18 +305,18 @@ impl LocalNode {
         });
     }
 
-    /// Unloads handlers that neither `assigned` nor the routes in preparation contain. Returns true if there were any.
-    fn unload_unassigned(&self, assigned: &[HandlerName]) -> bool {
+    /// Unloads handlers that neither `assigned` nor the routes in preparation contain. Returns their components.
+    fn unload_unassigned(&self, assigned: &[HandlerName]) -> Vec<Arc<Artifact>> {
         let prepared = self.assigned.lock();
-        let mut has_unloaded = false;
-        for (name, ..) in self.runtime.deployed() {
+        let mut unloaded = Vec::new();
+        for (name, artifact, _) in self.runtime.deployed() {
             if !assigned.contains(&name) && !prepared.contains(&name) {
                 self.runtime.undeploy(&name);
-                has_unloaded = true;
+                unloaded.push(artifact);
             }
         }
         self.publish_exports();
-        has_unloaded
+        unloaded
     }
 
     /// Sends the list of functions on this node to the peers.

@@ -440,6 +440,19 @@ impl Runtime {
         }
     }
 
+    /// Returns the memory of undeployed handlers to the system, given their components. Blocks.
+    pub fn release_memory(&self, undeployed: Vec<Arc<Artifact>>) {
+        // A slot of the pool keeps up to 1 MiB for its next instance. Wasmtime no longer knows of these pages once their
+        // component is dropped, so that comes second.
+        let concurrent = self.concurrent.get().map(|concurrent| &concurrent.executor);
+        for executor in concurrent.into_iter().chain([&self.executor]) {
+            executor.engine().release_idle_pool_memory();
+        }
+
+        drop(undeployed);
+        cleave_os::system().release_memory();
+    }
+
     /// Replaces the instances of a handler. Active calls finish in the old ones. Returns false if it is not deployed.
     pub fn redeploy(&self, name: &HandlerName) -> Result<bool, Error> {
         let Some(deployed) = self.deployed.load().get(name).cloned() else {

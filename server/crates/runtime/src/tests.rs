@@ -11,6 +11,7 @@ mod outgoing_http;
 mod output;
 mod pool_exhaustion;
 mod preemption;
+mod released_memory;
 mod renewal;
 mod settings;
 mod streamed_bodies;

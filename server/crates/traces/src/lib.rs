@@ -346,6 +346,11 @@ impl Traces {
         self.0.stats.exemplars.for_edge(edge, callee)
     }
 
+    /// Drops the exemplars of the edges from and to removed handlers. Their traces stay.
+    pub fn forget_exemplars(&self, is_removed: impl Fn(&str) -> bool) {
+        self.0.stats.exemplars.forget(is_removed);
+    }
+
     /// Returns the write health of the store.
     pub fn health(&self) -> &db::Health {
         self.0.db.health()

@@ -101,6 +101,9 @@ impl Home {
         self.clear_lab_data(removed).await;
         // The participants of a lab can have thousands of edges.
         self.edges.drop_ended();
+        let is_removed =
+            |name: &str| removed.iter().any(|gone| gone.as_str() == name) && !self.handlers.contains(name);
+        self.stores.traces.forget_exemplars(is_removed);
         // The components are dropped. `LocalNode` does the same when it has unloaded their instances.
         let _ = tokio::task::spawn_blocking(|| cleave_os::system().release_memory()).await;
     }

@@ -97,6 +97,17 @@ impl Exemplars {
         }
     }
 
+    /// Drops the exemplars of the edges from and to removed handlers.
+    pub(crate) fn forget(&self, is_removed: impl Fn(&str) -> bool) {
+        let mut known = self.0.lock();
+        known.by_name.retain(|edge, callees| {
+            callees.retain(|callee, _| !is_removed(callee.as_str()));
+            let caller = edge.split_once(" -> ").map(|(caller, _)| caller);
+            !callees.is_empty() && !caller.is_some_and(&is_removed)
+        });
+        known.count = known.by_name.values().map(FxHashMap::len).sum();
+    }
+
     /// Returns the exemplars of one edge, by latency.
     pub(crate) fn for_edge(&self, edge: &str, callee: &HandlerName) -> Vec<Exemplar> {
         let known = self.0.lock();
@@ -156,5 +167,12 @@ mod tests {
         assert_eq!(all, [(2, 4_000_000), (3, 40_000_000)]);
         assert_eq!(of("cart -> shop:cart/cart", &cart), []);
         assert_eq!(of("checkout -> shop:cart/cart", &HandlerName::ingress()), []);
+
+        for (removed, left) in [("ad", 1), ("cart", 0), ("checkout", 0)] {
+            exemplars.record(&[call(1, 3)]);
+            exemplars.forget(|name| name == removed);
+            let known = exemplars.0.lock();
+            assert_eq!((known.by_name.len(), known.count), (left, left), "{removed}");
+        }
     }
 }
