@@ -1,19 +1,19 @@
-//! Texts and figures of queues: what hinders them, long waits, weak guarantees, and the charts of the last hour.
+//! Texts and figures of queues: what hinders them, long waits and weak guarantees.
+
+pub mod history;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::handlers::{Handler, HandlerState};
-use cleave_protocol::api::queues::{Engine, Queue, QueueMinute, Topic};
+use cleave_protocol::api::queues::{Engine, Queue, Topic};
 use cleave_protocol::{HandlerName, QueueName};
 
 use crate::{format, headlines};
 
 /// Wait of the oldest message above which a queue has a warning.
 pub const WAIT_WARNING_MS: u64 = 60_000;
-/// Number of minutes in the charts.
-const HISTORY_MINUTES: usize = 60;
 
 /// Reason why messages are not processed or not accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -198,19 +198,6 @@ pub fn weak_engines(list: &[Queue]) -> Vec<(&Engine, Vec<&str>)> {
     found
 }
 
-/// Returns a figure for each of the last 60 complete minutes, oldest first. Minutes before the start are 0.
-pub fn last_hour(history: &[QueueMinute], figure: fn(&QueueMinute) -> u64) -> Vec<f64> {
-    // The last minute is incomplete and would look like a drop. It is shown only while there is no other.
-    let shown = match history {
-        [complete @ .., _] if !complete.is_empty() => complete,
-        _ => history,
-    };
-    let shown = &shown[shown.len().saturating_sub(HISTORY_MINUTES)..];
-    let mut values = vec![0.0; HISTORY_MINUTES - shown.len()];
-    values.extend(shown.iter().map(|minute| figure(minute) as f64));
-    values
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -350,21 +337,5 @@ mod tests {
             durability_risk(found[0].0).unwrap(),
             "A power cut can lose accepted messages. Set `appendfsync` to `always`."
         );
-    }
-
-    #[test]
-    fn last_hour_omits_the_incomplete_minute() {
-        let minute = |done| QueueMinute {
-            done,
-            ..QueueMinute::default()
-        };
-        let tail = |history: &[QueueMinute]| {
-            let values = last_hour(history, |minute| minute.done);
-            assert_eq!(values.len(), HISTORY_MINUTES);
-            values[HISTORY_MINUTES - 2..].to_vec()
-        };
-        assert_eq!(tail(&[]), [0.0, 0.0]);
-        assert_eq!(tail(&[minute(1)]), [0.0, 1.0]);
-        assert_eq!(tail(&[minute(5), minute(6), minute(1)]), [5.0, 6.0]);
     }
 }

@@ -473,7 +473,7 @@ impl Queues {
 
     /// Counts an attempt.
     fn record_attempt(&self, queue: &QueueName, settled: Settled, ran: Duration) {
-        let run_ms = u64::try_from(ran.as_millis()).unwrap_or(u64::MAX);
+        let run_ms = u64::try_from(ran.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
         self.update_stats(queue, |stats, now_ms| {
             stats.record_attempt(now_ms, run_ms, settled);
         });

@@ -156,13 +156,43 @@ pub fn chart(
     let label = format!("{name}: now {}, highest {}", value(last), value(highest));
     let now = if last <= 0.0 && highest > 0.0 { "none now".to_owned() } else { value(last) };
     let peak = (highest > 0.0).then(|| format!("peak {}", describe(highest)));
+    let caption = Caption {
+        name,
+        label,
+        figure: now,
+        is_faint: last <= 0.0,
+        remark: peak,
+    };
+    captioned_chart(caption, values, class)
+}
+
+/// Texts of a chart.
+pub struct Caption {
+    pub name: &'static str,
+    /// Text for screen readers.
+    pub label: String,
+    pub figure: String,
+    pub is_faint: bool,
+    pub remark: Option<String>,
+}
+
+/// Returns a chart that is scaled to its highest value.
+pub fn captioned_chart(caption: Caption, values: &[f64], class: &'static str) -> AnyView {
+    let Caption {
+        name,
+        label,
+        figure,
+        is_faint,
+        remark,
+    } = caption;
+    let highest = values.iter().copied().fold(0.0, f64::max);
     // A chart of failures without any is no alarm.
     let class = if highest > 0.0 { class } else { "" };
     let line = curve(values, highest);
     let size = format!("0 0 {} 1", values.len().max(1));
     view! {
         <figure class=format!("activity-chart {class}") role="img" aria-label=label>
-            <figcaption><span class="faint">{name}</span> " " <b class="num" class:faint={last <= 0.0}>{now}</b> <span class="faint num">{peak}</span></figcaption>
+            <figcaption><span class="faint">{name}</span> " " <b class="num" class:faint=is_faint>{figure}</b> <span class="faint num">{remark}</span></figcaption>
             <svg viewBox=size preserveAspectRatio="none" aria-hidden="true"><path d=line></path></svg>
         </figure>
     }

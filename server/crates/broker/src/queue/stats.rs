@@ -14,6 +14,8 @@ const WINDOW_SECONDS: usize = 10;
 const MINUTE_MS: i64 = 60_000;
 /// Number of minutes in the history, including the current one.
 const MINUTES_MAX: i64 = 60;
+/// Shortest duration in the history, where 0 means that nothing was measured.
+const DURATION_MIN_MS: u64 = 1;
 /// Number of failures in a row from which a queue is failing, although it has finished a message within the window.
 const FAILURES_IN_ROW_MIN: u64 = 10;
 
@@ -95,9 +97,10 @@ impl QueueStats {
     /// Records how long a leased message had waited for a consumer.
     pub(super) fn record_wait(&mut self, now_ms: i64, wait_ms: u64) {
         let minute = self.history.current(now_ms);
-        minute.events.wait_max_ms = minute.events.wait_max_ms.max(wait_ms);
+        let shown_ms = wait_ms.max(DURATION_MIN_MS);
+        minute.events.wait_max_ms = minute.events.wait_max_ms.max(shown_ms);
         // Fails only for values beyond 2^62.
-        let _ = minute.waits.record(wait_ms);
+        let _ = minute.waits.record(shown_ms);
         let bucket = WAIT_BOUNDS_MS.partition_point(|bound| *bound < wait_ms);
         self.totals.waits[bucket] += 1;
         self.totals.waited_ms = self.totals.waited_ms.saturating_add(wait_ms);
@@ -106,6 +109,7 @@ impl QueueStats {
     /// Records the end of an attempt that took `run_ms`.
     pub(super) fn record_attempt(&mut self, now_ms: i64, run_ms: u64, settled: Settled) {
         let minute = self.history.current(now_ms);
+        let run_ms = run_ms.max(DURATION_MIN_MS);
         minute.events.run_max_ms = minute.events.run_max_ms.max(run_ms);
         let _ = minute.runs.record(run_ms);
         if settled == Settled::Done {
@@ -300,6 +304,18 @@ mod tests {
             stats.record_failure(failure.clone());
         }
         assert_eq!(stats.counts(0).failures_in_row(Some(0)), FAILURES_IN_ROW_MIN);
+    }
+
+    #[test]
+    fn short_durations_differ_from_no_measurement() {
+        let mut stats = QueueStats::default();
+        stats.record_wait(0, 0);
+        stats.record_attempt(0, 0, Settled::Done);
+
+        let durations = |of: &QueueMinute| [of.wait_p50_ms, of.wait_max_ms, of.run_p50_ms, of.run_max_ms];
+        let found: Vec<_> = stats.history(0, MINUTE_MS, 0).iter().map(durations).collect();
+        assert_eq!(found, [[1; 4], [0; 4]]);
+        assert_eq!(stats.totals.waited_ms, 0);
     }
 
     #[test]

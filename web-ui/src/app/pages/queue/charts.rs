@@ -1,4 +1,4 @@
-//! Charts of the last hour: messages, waits for a consumer, and durations of attempts.
+//! Charts of the last hour, or of the time since the start: messages, waits for a consumer, and durations of attempts.
 
 use std::time::Duration;
 
@@ -7,34 +7,45 @@ use cleave_protocol::api::endpoints;
 use cleave_protocol::api::queues::{QueueDetail, QueueMinute};
 use leptos::prelude::*;
 
-use crate::app::components::activity::chart;
+use crate::app::components::activity::{Caption, captioned_chart};
 use crate::app::components::prose;
 use crate::app::live::{FetchState, fetch_into, fetch_repeatedly};
-use crate::format;
-use crate::queues::last_hour;
+use crate::queues::history::{Measure, caption, heading};
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Name of a chart, its figure and its CSS class.
-type Chart = (&'static str, fn(&QueueMinute) -> u64, &'static str);
+/// Name of a chart, its figure, the meaning of that, and its CSS class.
+type Chart = (&'static str, fn(&QueueMinute) -> u64, Measure, &'static str);
 
-/// Numbers of events per minute.
-const COUNTS: [Chart; 4] = [
-    ("enqueued", |minute| minute.enqueued, ""),
-    ("done", |minute| minute.done, ""),
+const CHARTS: [Chart; 8] = [
+    ("enqueued", |minute| minute.enqueued, Measure::Count, ""),
+    ("done", |minute| minute.done, Measure::Count, ""),
     (
         "failed or refused",
         |minute| minute.failed_attempts + minute.refused_attempts,
+        Measure::Count,
         "bad",
     ),
-    ("dead", |minute| minute.dead, "bad"),
-];
-/// Durations in ms.
-const DURATIONS: [Chart; 4] = [
-    ("wait, median", |minute| minute.wait_p50_ms, ""),
-    ("wait, longest", |minute| minute.wait_max_ms, ""),
-    ("attempt, median", |minute| minute.run_p50_ms, ""),
-    ("attempt, longest", |minute| minute.run_max_ms, ""),
+    ("dead", |minute| minute.dead, Measure::Count, "bad"),
+    ("wait, median", |minute| minute.wait_p50_ms, Measure::MedianMs, ""),
+    (
+        "wait, longest",
+        |minute| minute.wait_max_ms,
+        Measure::LongestMs,
+        "",
+    ),
+    (
+        "attempt, median",
+        |minute| minute.run_p50_ms,
+        Measure::MedianMs,
+        "",
+    ),
+    (
+        "attempt, longest",
+        |minute| minute.run_max_ms,
+        Measure::LongestMs,
+        "",
+    ),
 ];
 
 pub fn card(name: &QueueName) -> AnyView {
@@ -46,19 +57,8 @@ pub fn card(name: &QueueName) -> AnyView {
     };
     fetch_repeatedly(read, REFRESH_INTERVAL);
     // Without data, the charts are flat and already have their size.
-    let charts = move || {
-        detail.with(|detail| {
-            let history = detail
-                .ready()
-                .map(|detail| detail.history.as_slice())
-                .unwrap_or_default();
-            let counts = COUNTS
-                .map(|(name, figure, class)| chart(name, &last_hour(history, figure), class, per_minute));
-            let durations = DURATIONS
-                .map(|(name, figure, class)| chart(name, &last_hour(history, figure), class, milliseconds));
-            view! { {counts}{durations} }
-        })
-    };
+    let charts = move || detail.with(|detail| CHARTS.map(|of| chart(of, history(detail))));
+    let title = move || detail.with(|detail| heading(history(detail)));
     let error = move || {
         detail.with(|detail| match detail {
             FetchState::Failed(problem) => Some(problem.detail.clone()),
@@ -66,18 +66,34 @@ pub fn card(name: &QueueName) -> AnyView {
         })
     };
     view! {
-        <section class="card" aria-label="Last hour">
-            <div class="card-head"><h2>"Last hour"</h2><span class="small bad" role="status">{prose::changing(error)}</span></div>
+        <section class="card" aria-label="History">
+            <div class="card-head"><h2>{title}</h2><span class="small bad" role="status">{prose::changing(error)}</span></div>
             <div class="activity-charts queue-charts">{charts}</div>
         </section>
     }
     .into_any()
 }
 
-fn per_minute(count: f64) -> String {
-    format!("{}/min", format::count(count as u64))
+fn history(detail: &FetchState<QueueDetail>) -> &[QueueMinute] {
+    detail
+        .ready()
+        .map(|detail| detail.history.as_slice())
+        .unwrap_or_default()
 }
 
-fn milliseconds(ms: f64) -> String {
-    format::duration((ms * 1e6) as u64)
+fn chart((name, figure, measure, class): Chart, history: &[QueueMinute]) -> AnyView {
+    let values: Vec<u64> = history.iter().map(figure).collect();
+    let (figure, remark) = caption(measure, &values);
+    let label = format!("{name}: {figure} {}", remark.as_deref().unwrap_or_default());
+    let is_faint = values.iter().all(|value| *value == 0);
+    let caption = Caption {
+        name,
+        label,
+        figure,
+        is_faint,
+        remark,
+    };
+
+    let values: Vec<f64> = values.into_iter().map(|value| value as f64).collect();
+    captioned_chart(caption, &values, class)
 }
