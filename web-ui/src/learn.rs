@@ -2,6 +2,8 @@
 
 use cleave_protocol::api::handlers::Handler;
 
+use crate::format;
+
 pub const STEPS_MAX: u8 = 10;
 
 /// Returns true if these handlers are the shop, without which the tour does not work.
@@ -187,13 +189,46 @@ pub fn next_step(done: &[u8]) -> u8 {
     (1..=STEPS_MAX).find(|number| !done.contains(number)).unwrap_or(1)
 }
 
-/// Returns the required handlers that are missing.
-pub fn missing_handlers(step: &TutorialStep, present: impl Fn(&str) -> bool) -> Vec<&str> {
-    step.required_handlers
-        .iter()
-        .copied()
-        .filter(|name| !present(name))
-        .collect()
+/// Why a handler cannot be called. The cause that must be removed first is the smallest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Obstacle {
+    NotDeployed,
+    Stopped,
+    /// It is loading, its file was rejected, or its node is down.
+    NotRunning,
+}
+
+impl Obstacle {
+    /// Returns what keeps the handler with this name from being called. `all` are all handlers.
+    pub fn of(name: &str, all: &[Handler]) -> Option<Self> {
+        match all.iter().find(|handler| handler.name.as_str() == name) {
+            None => Some(Self::NotDeployed),
+            Some(handler) if handler.stopped => Some(Self::Stopped),
+            Some(handler) => handler.nodes.is_empty().then_some(Self::NotRunning),
+        }
+    }
+
+    /// Says that it applies to these handlers: `email is stopped`.
+    pub fn describe(self, names: &[&str]) -> String {
+        let verb = if names.len() == 1 { "is" } else { "are" };
+        let state = match self {
+            Self::NotDeployed => "not deployed",
+            Self::Stopped => "stopped",
+            Self::NotRunning => "not running",
+        };
+        format!("{} {verb} {state}", format::list(names))
+    }
+}
+
+/// Returns the first obstacle of a step, with the required handlers that have it.
+pub fn first_obstacle(
+    step: &TutorialStep,
+    obstacle_of: impl Fn(&str) -> Option<Obstacle>,
+) -> Option<(Obstacle, Vec<&'static str>)> {
+    let required = step.required_handlers.iter().copied();
+    let first = required.clone().filter_map(&obstacle_of).min()?;
+    let names = required.filter(|name| obstacle_of(name) == Some(first));
+    Some((first, names.collect()))
 }
 
 #[cfg(test)]
@@ -236,12 +271,29 @@ mod tests {
     }
 
     #[test]
-    fn names_missing_handlers() {
-        let step = step(1).unwrap();
+    fn names_the_first_obstacle_of_a_step() {
+        use Obstacle::{NotDeployed, NotRunning, Stopped};
+
+        let text = |obstacles: &[(&str, Obstacle)]| {
+            let of = |name: &str| obstacles.iter().find(|one| one.0 == name).map(|one| one.1);
+            let first = first_obstacle(step(6).unwrap(), of);
+            first.map_or_else(String::new, |(obstacle, names)| obstacle.describe(&names))
+        };
+
+        assert_eq!(text(&[("recommendation", Stopped)]), "");
         assert_eq!(
-            missing_handlers(step, |name| name == "catalog"),
-            ["recommendation"]
+            text(&[("email", Stopped), ("cart", NotRunning)]),
+            "email is stopped"
         );
-        assert!(missing_handlers(step, |_| true).is_empty());
+        assert_eq!(
+            text(&[("email", Stopped), ("payment", Stopped)]),
+            "payment and email are stopped"
+        );
+        assert_eq!(
+            text(&[("cart", Stopped), ("email", NotDeployed)]),
+            "email is not deployed"
+        );
+        assert_eq!(text(&[("cart", NotRunning)]), "cart is not running");
+        assert_eq!(Obstacle::of("email", &[]), Some(NotDeployed));
     }
 }

@@ -20,6 +20,7 @@ use cleave_protocol::{FolderGrant, HandlerName};
 use leptos::prelude::*;
 
 use self::canary::Canaries;
+pub use self::control::start_button;
 use super::handlers::{compile_time, instances};
 use crate::activity::Subject;
 use crate::app::components::activity::activity;

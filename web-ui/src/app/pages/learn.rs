@@ -10,6 +10,7 @@ mod protocols;
 mod result;
 mod shop;
 
+use cleave_protocol::HandlerName;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
@@ -17,10 +18,10 @@ use self::result::StepResult;
 use crate::app::browser_storage::{store, stored};
 use crate::app::components::{async_state, badges, step_list};
 use crate::app::lesson::Lesson;
-use crate::app::live::{Live, live};
-use crate::app::optional::{ListSignal, OptionalSignal};
+use crate::app::live::live;
+use crate::app::optional::OptionalSignal;
 use crate::app::shell;
-use crate::learn::{self, STEPS, STEPS_MAX, TutorialStep};
+use crate::learn::{self, Obstacle, STEPS, STEPS_MAX, TutorialStep};
 use crate::route::Route;
 
 const DONE_KEY: &str = "cleave.learn.done";
@@ -78,42 +79,59 @@ pub fn page(number: Option<u8>) -> AnyView {
     .into_any()
 }
 
-/// Returns the button that runs the step, or the handlers that are missing.
+/// Returns the button that runs the step, or why it cannot run.
 fn action_button(tutorial: Tutorial, step: &'static TutorialStep) -> AnyView {
     let live = live();
     // `None` until the handlers are known.
-    let missing = Memo::new(move |_| {
-        let is_known = live.handlers.is_some();
-        is_known.then(|| learn::missing_handlers(step, |name| serves(live, name)))
+    let obstacle = Memo::new(move |_| {
+        live.handlers
+            .map(|all| learn::first_obstacle(step, |name| Obstacle::of(name, all)))
     });
     let is_busy = move || {
         tutorial
             .state
             .with(|state| matches!(state, StepState::Running(_)))
     };
-    (move || match missing.get() {
+    (move || match obstacle.get() {
         None => async_state::skeleton(),
-        Some(missing) if missing.is_empty() => view! {
+        Some(None) => view! {
             <p class="buttons">
                 <button class="btn go" data-action="do" disabled=is_busy on:click=move |_| start(tutorial)>{step.action}</button>
             </p>
         }
         .into_any(),
-        Some(missing) => view! {
-            <div class="face" data-face="empty">
-                <h2>"This step needs the shop"</h2>
-                <p class="soft">{format!("{} must be running. The tour uses the example shop that ships with Cleave:", crate::format::list(&missing))}</p>
-                <pre class="command"><code>"cleave demo"</code></pre>
-            </div>
-        }
-        .into_any(),
+        Some(Some((obstacle, names))) => obstacle_view(obstacle, &names),
     })
     .into_any()
 }
 
-fn serves(live: Live, name: &str) -> bool {
-    live.handlers
-        .any_item(|handler| handler.name.as_str() == name && !handler.nodes.is_empty())
+/// Says why a step cannot run, and offers the remedy.
+fn obstacle_view(obstacle: Obstacle, names: &[&str]) -> AnyView {
+    let cause = obstacle.describe(names);
+    if obstacle == Obstacle::NotDeployed {
+        return view! {
+            <div class="face" data-face="empty">
+                <h2>"This step needs the shop"</h2>
+                <p class="soft">{format!("{cause}. The tour uses the example shop that ships with Cleave:")}</p>
+                <pre class="command"><code>"cleave demo"</code></pre>
+            </div>
+        }
+        .into_any();
+    }
+
+    let is_stopped = obstacle == Obstacle::Stopped;
+    let advice = if is_stopped {
+        "This step can run after the start."
+    } else {
+        "This step must wait. The page of a handler shows its state."
+    };
+    let row = |name: HandlerName| {
+        let start = is_stopped.then(|| super::handler::start_button(&name));
+        view! { <p>{badges::handler_link(&name)}" "{start}</p> }
+    };
+    let rows = Vec::from_iter(names.iter().filter_map(|name| name.parse().ok()).map(row));
+    view! { <div class="face" data-face="empty"><h2>{cause}</h2><p class="soft">{advice}</p>{rows}</div> }
+        .into_any()
 }
 
 fn start(tutorial: Tutorial) {

@@ -29,7 +29,7 @@ pub fn buttons(name: &HandlerName) -> AnyView {
     (move || {
         is_stopped.get().map(|is_stopped| {
             if is_stopped {
-                start(&name)
+                start_button(&name)
             } else {
                 view! { {restart(&name)} {stop(&name)} }.into_any()
             }
@@ -38,7 +38,7 @@ pub fn buttons(name: &HandlerName) -> AnyView {
     .into_any()
 }
 
-fn start(name: &HandlerName) -> AnyView {
+pub fn start_button(name: &HandlerName) -> AnyView {
     let error = RwSignal::new(None::<String>);
     let name = name.clone();
     view! {
