@@ -127,6 +127,13 @@ pub fn page(id: &str, number: Option<u8>) -> AnyView {
     let handlers = live().handlers;
     // The states change all the time, and the buttons must stay.
     let is_empty = Memo::new(move |_| page.participants.with(Vec::is_empty));
+    Effect::new(move |was_empty: Option<bool>| {
+        let is_empty = is_empty.get();
+        if is_empty && was_empty == Some(false) {
+            page.forget_run();
+        }
+        is_empty
+    });
     let buttons = move || {
         if !is_empty.get() && !deployment.is_starting() {
             page.buttons()
@@ -207,6 +214,9 @@ impl StepPage {
             let _ = self.before.try_set(before.clone());
             let outcome = actions::perform(self.lab, action, &states).await;
             self.live.fetch_faults();
+            if self.presses.try_get_untracked() != Some(press) {
+                return;
+            }
             let result = match outcome {
                 Ok(result) => result,
                 Err(text) => return drop(self.state.try_set(ActionState::Failed(text))),
@@ -233,6 +243,12 @@ impl StepPage {
         self.performed.set(performed);
         self.verdict.set(Verdict::Waiting);
         self.state.set(state);
+    }
+
+    /// Removes all that is shown of a lab whose participants are gone. A running action or check shows nothing more.
+    fn forget_run(self) {
+        self.reset(0, ActionState::Idle);
+        self.player.forget_run();
     }
 
     /// Checks the claim until there is a verdict. After a long time, it offers to repeat the step, but still watches.
@@ -280,13 +296,15 @@ impl StepPage {
     /// Ends the faults of the attempt that missed the effect, so that the next one begins like the first.
     fn prepare_repeat(self) {
         self.reset(0, ActionState::Running);
+        let press = self.presses.get_untracked();
         let participants = self.participants.get_untracked();
         spawn_local(async move {
             let ended = actions::perform(self.lab, &END_FAULTS, &participants).await;
             self.live.fetch_faults();
-            let _ = self
-                .state
-                .try_set(ended.map_or_else(ActionState::Failed, ActionState::Done));
+            if self.presses.try_get_untracked() == Some(press) {
+                self.state
+                    .set(ended.map_or_else(ActionState::Failed, ActionState::Done));
+            }
         });
     }
 

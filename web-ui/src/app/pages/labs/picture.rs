@@ -114,6 +114,13 @@ impl Player {
         self.mode.set(Mode::Live);
     }
 
+    /// Empties the picture, so that the next run does not begin with the states of this one.
+    pub fn forget_run(self) {
+        reel::erase(self.lab);
+        self.selected.set(None);
+        self.problem.set(None);
+    }
+
     /// Waits until the picture has shown everything that has happened so far, or until the page is closed.
     pub async fn catch_up(self) {
         let enough = self.reads.try_get_untracked().unwrap_or_default() + READS_BEHIND;

@@ -40,6 +40,17 @@ pub fn with<T>(lab: &Lab, read: impl FnOnce(&Film) -> T) -> T {
     REELS.with_borrow_mut(|reels| read(&reels.entry(lab.id).or_default().film))
 }
 
+/// Erases the film of a lab. The cursor stays, so that its lines are not read again.
+pub fn erase(lab: &Lab) {
+    REELS.with_borrow_mut(|reels| {
+        let reel = reels.entry(lab.id).or_default();
+        *reel = Reel {
+            cursor: reel.cursor,
+            ..Reel::default()
+        };
+    });
+}
+
 /// Extends the film until the page is closed.
 pub fn record(player: Player) {
     let participants = player.participants;
