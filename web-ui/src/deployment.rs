@@ -1,6 +1,7 @@
 //! `Offer`: a component that the user has dropped or chosen, and the rules for its deployment.
 
 use cleave_protocol::HandlerName;
+use cleave_protocol::api::dependents::Withdrawal;
 use cleave_protocol::api::deployment::rejected_handler;
 use cleave_protocol::api::handlers::{Handler, NextStep, NextStepKind};
 use cleave_protocol::api::problem::Problem;
@@ -172,9 +173,41 @@ pub fn failed(mut problem: Problem, files: usize) -> Stage {
     Stage::Failed(problem)
 }
 
+/// Returns the question before a stop or a deletion. It names the version, so a replacement changes it.
+pub fn withdrawal_question(withdrawal: Withdrawal, name: &HandlerName, all: &[Handler]) -> String {
+    let handler = all.iter().find(|handler| handler.name == *name);
+    let version = handler.map_or("", |handler| handler.version.as_str());
+    let action = withdrawal_action(withdrawal, name.as_str(), version);
+    format!("{action} {}", withdrawal.question(name, all))
+}
+
+/// `version` is empty if no file of the handler could serve.
+fn withdrawal_action(withdrawal: Withdrawal, name: &str, version: &str) -> String {
+    let verb = match withdrawal {
+        Withdrawal::Stop => "Stop",
+        Withdrawal::Deletion => "Delete",
+    };
+    if version.is_empty() {
+        format!("{verb} `{name}`?")
+    } else {
+        format!("{verb} version {version} of `{name}`?")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn withdrawal_names_the_version() {
+        for (withdrawal, version, text) in [
+            (Withdrawal::Stop, "0a1b", "Stop version 0a1b of `cart`?"),
+            (Withdrawal::Deletion, "2c3d", "Delete version 2c3d of `cart`?"),
+            (Withdrawal::Deletion, "", "Delete `cart`?"),
+        ] {
+            assert_eq!(withdrawal_action(withdrawal, "cart", version), text);
+        }
+    }
 
     fn offers(names: &[&str]) -> Vec<Offer> {
         let offer = |(id, name): (u32, &&str)| Offer {

@@ -13,6 +13,7 @@ use crate::app::components::confirm::{self, Question};
 use crate::app::components::prose;
 use crate::app::live::live;
 use crate::app::navigation::navigation;
+use crate::deployment::withdrawal_question;
 use crate::route::Route;
 
 pub fn buttons(name: &HandlerName) -> AnyView {
@@ -78,7 +79,8 @@ struct Asked {
     text: String,
 }
 
-/// Returns a button whose question names all that is affected. If that has changed at the answer, it asks again.
+/// Returns a button whose question names the version and all that is affected. If that has changed at the answer, it
+/// asks again.
 fn withdrawal_button(
     (label, action): (&'static str, &'static str),
     withdrawal: Withdrawal,
@@ -104,7 +106,10 @@ fn withdrawal_button(
         spawn_local(async move {
             match question_text(withdrawal, &name).await {
                 Ok(text) if text == asked.text => act(error),
-                Ok(text) => ask(question, text),
+                Ok(text) => question.ask(
+                    format!("It has changed meanwhile. {text}"),
+                    Asked { question, text },
+                ),
                 Err(problem) => question.fail(api::problem_text(&problem)),
             }
         });
@@ -115,7 +120,7 @@ fn withdrawal_button(
 /// Asks the node, because the list of this window can lag behind.
 async fn question_text(withdrawal: Withdrawal, name: &HandlerName) -> Result<String, Problem> {
     let handlers = api::fetch(&endpoints::HANDLERS).await?;
-    Ok(withdrawal.question(name, &handlers.items))
+    Ok(withdrawal_question(withdrawal, name, &handlers.items))
 }
 
 fn send(name: &HandlerName, action: HandlerAction, error: RwSignal<Option<String>>) {
