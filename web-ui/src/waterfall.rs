@@ -3,6 +3,7 @@
 //! The work does not depend on the trace's size, because only visible rows are used. Not here: building and folding
 //! rows, which the server does, and drawing.
 
+pub mod messages;
 pub mod row_cache;
 pub mod search;
 pub mod sequence;

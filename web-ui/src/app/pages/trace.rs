@@ -64,7 +64,7 @@ pub fn page(id: TraceId) -> AnyView {
             .new_traces
             .with(|traces| traces.iter().any(|trace| trace.trace_id == id));
         if before.is_some() && has_grown {
-            fetch(state, RETRY_DELAYS_MS.len());
+            refresh(state);
         }
     });
     while_shown::repeat(CHECK_INTERVAL, move || check_existence(state));
@@ -122,6 +122,11 @@ fn fetch(state: TraceState, attempt: usize) {
         }
         apply_response(state, known, head, result);
     });
+}
+
+/// Fetches a loaded trace once more, without further attempts.
+fn refresh(state: TraceState) {
+    fetch(state, RETRY_DELAYS_MS.len());
 }
 
 /// Notices that a loaded trace was deleted.

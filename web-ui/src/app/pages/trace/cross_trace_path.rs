@@ -1,5 +1,7 @@
 //! Timeline of a request across queues: sender, waiting time and receiver of each message.
 
+use std::time::Duration;
+
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::path::{PathSegment, TracePath};
 use leptos::prelude::*;
@@ -10,12 +12,16 @@ use super::state::TraceState;
 use crate::app::api;
 use crate::app::components::prose;
 use crate::app::optional::OptionalSignal;
+use crate::app::while_shown;
 use crate::format;
 use crate::route::Route;
+use crate::waterfall::messages::{can_continue, has_messages};
 use crate::waterfall::titles::{describe_unattempted, mark, path_title};
 
 const WIDTH: f64 = 1_000.0;
 const LEG_HEIGHT: f64 = 34.0;
+/// Interval between requests for a path that can continue.
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns the timeline, or nothing if the trace uses no queue.
 pub fn view(state: TraceState) -> AnyView {
@@ -23,23 +29,46 @@ pub fn view(state: TraceState) -> AnyView {
     // A message that still waits has no link, so only the path tells if the trace uses a queue.
     let parts = Memo::new(move |_| state.head.map(|head| (head.summary.spans, head.linked.len())));
     Effect::new(move |_| {
-        if parts.get().is_none() {
-            return;
+        if parts.get().is_some() {
+            fetch(state, path);
         }
-        spawn_local(async move {
-            if let Ok(found) = api::fetch(&endpoints::TRACE_PATH.at(state.id)).await {
-                path.try_set(Some(found));
-            }
-        });
+    });
+    // No event tells which trace a delivery continues.
+    while_shown::repeat(FOLLOW_INTERVAL, move || {
+        let is_open = path.with_untracked(|path| path.as_ref().is_some_and(can_continue));
+        if is_open && !state.is_deleted.get_untracked() && !document().hidden() {
+            fetch(state, path);
+        }
     });
     (move || {
         path.with(|path| {
             path.as_ref()
-                .filter(|path| path.legs.len() > 1 || path.unattempted > 0)
+                .filter(|path| has_messages(path))
                 .map(|path| drawing(state, path))
         })
     })
     .into_any()
+}
+
+/// Fetches the path. If it has changed, the links and rows of the trace are outdated too.
+fn fetch(state: TraceState, path: RwSignal<Option<TracePath>>) {
+    spawn_local(async move {
+        let Ok(found) = api::fetch(&endpoints::TRACE_PATH.at(state.id)).await else {
+            return;
+        };
+        // The page may have been closed during the request.
+        let Some(known) = path.try_get_untracked() else {
+            return;
+        };
+        if known.as_ref() == Some(&found) {
+            return;
+        }
+
+        path.set(Some(found));
+        if known.is_some() {
+            super::refresh(state);
+        }
+    });
 }
 
 fn drawing(state: TraceState, path: &TracePath) -> AnyView {
