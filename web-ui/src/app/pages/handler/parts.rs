@@ -67,7 +67,10 @@ fn body(name: &HandlerName, file: &ComposedFile) -> AnyView {
     let is_empty = links.is_empty();
     view! {
         <p>{prose::with_code(&headlines::sentence(&step.text))}</p>
-        <p class="buttons" hidden=is_empty>{links}</p>
+        <p class="buttons" hidden=is_empty>
+            <span data-part="outer">{badges::handler_label(name)}<span class="soft">" (this handler)"</span></span>
+            {links}
+        </p>
     }
     .into_any()
 }
