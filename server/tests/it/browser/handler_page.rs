@@ -60,6 +60,18 @@ fn page_asks_again_for_a_new_canary_and_notices_a_deletion() {
         deploy("sum", adding(1, &[], "sum"));
         page.wait_for("[data-action='delete']").await;
 
+        let version = || run_off_thread(|| home.wait_serving("sum")).version;
+        page.click("[data-action='delete']").await;
+        assert!(page.text(".confirm").await.contains(&version()));
+        deploy("sum", adding(3, &[], "sum"));
+        let names_version = format!(
+            "document.querySelector('.confirm')?.innerText.includes('{}')",
+            version()
+        );
+        page.click("[data-action='delete-really']").await;
+        page.wait_until("the question about the new version", &names_version)
+            .await;
+
         page.goto(&format!("{}/handlers/shop", home.url())).await;
         let mut complaints = page.take_console_errors().await;
         // A poll can reach the node between the deletion and the moment at which the page learns of it.
