@@ -138,6 +138,8 @@ struct Shared {
 struct LeasedMessage {
     lease: Lease,
     engine: Arc<ConnectedEngine>,
+    /// Time for which it had been due when it was leased.
+    wait_ms: u64,
 }
 
 impl Deref for LeasedMessage {
@@ -401,7 +403,6 @@ impl Queues {
         let unix_ms = self.shared.clock.unix_ms();
         self.update_stats(queue, |stats, now_ms| {
             for lease in leases.iter().filter(|lease| !self.is_of_side(lease)) {
-                stats.record_wait(now_ms, (unix_ms - lease.due_ms).max(0).unsigned_abs());
                 // The engine copies the messages of a topic, so they are counted when they are processed first.
                 if lease.lease_number == 1 && lease.headers.iter().any(|(name, _)| name == TOPIC_HEADER) {
                     stats.record_enqueued(now_ms);
@@ -409,6 +410,7 @@ impl Queues {
             }
         });
         let leased = leases.into_iter().map(|lease| LeasedMessage {
+            wait_ms: (unix_ms - lease.due_ms).max(0).unsigned_abs(),
             lease,
             engine: Arc::clone(engine),
         });
@@ -453,17 +455,28 @@ impl Queues {
             ..leased.fence()
         };
         let settled = connected.call(|engine| engine.settle(fence, settlement)).await?;
-        self.record_settled(queue, settled, ran);
+        self.record_settled(queue, leased, settled, ran);
         Ok(settled)
     }
 
     /// Counts the end of a lease. `ran` is the duration of its attempt, unless that never started.
-    fn record_settled(&self, queue: &QueueName, settled: Settled, ran: Option<Duration>) {
+    fn record_settled(
+        &self,
+        queue: &QueueName,
+        leased: &LeasedMessage,
+        settled: Settled,
+        ran: Option<Duration>,
+    ) {
         if settled == Settled::Stale {
             self.record_late_answer(queue);
         }
         if let Some(ran) = ran {
-            self.record_attempt(queue, settled, ran);
+            self.record_attempt(queue, leased, settled, ran);
+        } else if settled != Settled::Stale {
+            let messages_max = self.options(queue).messages_max;
+            self.update_stats(queue, |stats, _| {
+                stats.continue_wait(leased.fence().id, leased.wait_ms, messages_max);
+            });
         }
     }
 
@@ -471,10 +484,11 @@ impl Queues {
         self.update_stats(queue, |stats, _| stats.totals.late_answers += 1);
     }
 
-    /// Counts an attempt.
-    fn record_attempt(&self, queue: &QueueName, settled: Settled, ran: Duration) {
+    /// Counts an attempt, and the wait that it has ended.
+    fn record_attempt(&self, queue: &QueueName, leased: &LeasedMessage, settled: Settled, ran: Duration) {
         let run_ms = u64::try_from(ran.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
         self.update_stats(queue, |stats, now_ms| {
+            stats.end_wait(now_ms, leased.fence().id, leased.wait_ms);
             stats.record_attempt(now_ms, run_ms, settled);
         });
     }

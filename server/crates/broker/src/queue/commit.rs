@@ -94,7 +94,7 @@ impl Queues {
             .collect();
         let outcome = engines.home().commit(attempt).await?;
         if let CommitOutcome::Settled(settled) = outcome {
-            self.record_settled(queue, settled, Some(ran));
+            self.record_settled(queue, leased, settled, Some(ran));
         }
         if outcome.is_stored() {
             for queue in &queues {

@@ -3,10 +3,10 @@
 //!
 //! All times are in ms on a scale that never jumps back. They count only what happens on this node.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use cleave_protocol::api::queues::{DeliveryFailure, QueueMinute};
-use cleave_queue_engines::Settled;
+use cleave_queue_engines::{MessageId, Settled};
 use hdrhistogram::Histogram;
 
 /// Length of the window over which rates are computed.
@@ -31,7 +31,7 @@ pub struct QueueTotals {
     pub dead: u64,
     /// Number of settlements and extensions that came after the end of their lease.
     pub late_answers: u64,
-    /// Number of leased messages by the time that they had waited for a consumer: one for each of [`WAIT_BOUNDS_MS`],
+    /// Number of attempts by the time that their messages had waited for them: one for each of [`WAIT_BOUNDS_MS`],
     /// and one for longer times.
     pub waits: [u64; WAIT_BOUNDS_MS.len() + 1],
     /// Sum of these times.
@@ -50,6 +50,8 @@ pub(super) struct QueueStats {
     /// Number of foreground consumers.
     pub workers: u32,
     history: History,
+    /// Time that released messages have waited so far. Their engine has only the time since the last release.
+    open_waits: BTreeMap<MessageId, u64>,
 }
 
 /// The attempts of one queue that did not succeed.
@@ -94,8 +96,24 @@ impl QueueStats {
         self.history.current(now_ms).events.enqueued += 1;
     }
 
-    /// Records how long a leased message had waited for a consumer.
-    pub(super) fn record_wait(&mut self, now_ms: i64, wait_ms: u64) {
+    /// Keeps the wait of a message that was released without an attempt.
+    pub(super) fn continue_wait(&mut self, id: MessageId, wait_ms: u64, messages_max: u64) {
+        let waited_ms = self.open_waits.entry(id).or_default();
+        *waited_ms = waited_ms.saturating_add(wait_ms);
+
+        // Deleted messages never end their wait.
+        if self.open_waits.len() as u64 > messages_max {
+            self.open_waits.pop_first();
+        }
+    }
+
+    /// Records the whole wait of a message that has had an attempt. `wait_ms` is the part since its last release.
+    pub(super) fn end_wait(&mut self, now_ms: i64, id: MessageId, wait_ms: u64) {
+        let earlier_ms = self.open_waits.remove(&id).unwrap_or(0);
+        self.record_wait(now_ms, earlier_ms.saturating_add(wait_ms));
+    }
+
+    fn record_wait(&mut self, now_ms: i64, wait_ms: u64) {
         let minute = self.history.current(now_ms);
         let shown_ms = wait_ms.max(DURATION_MIN_MS);
         minute.events.wait_max_ms = minute.events.wait_max_ms.max(shown_ms);

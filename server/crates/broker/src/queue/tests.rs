@@ -48,6 +48,33 @@ async fn detail_has_numbers_of_the_current_minute() {
 }
 
 #[tokio::test]
+async fn refused_attempt_does_not_end_a_wait() {
+    let settings = QueueSettings::default();
+    let harness = Harness::with_settings(settings, Clock::test(1_000_000_000)).await;
+    let name = queue();
+    harness.queues.enqueue(call_message()).await.unwrap();
+
+    for (settlement, expected) in [
+        (Settlement::Released(Duration::ZERO), (0, 0)),
+        (Settlement::Done, (1, 2_000)),
+    ] {
+        harness.clock.advance(Duration::from_secs(1));
+        let leases = harness
+            .queues
+            .lease(&name, 1, Duration::from_secs(60))
+            .await
+            .unwrap();
+        let settled = harness
+            .queues
+            .settle(&name, &leases[0], None, settlement, Duration::ZERO);
+        settled.await.unwrap();
+
+        let totals = harness.queues.totals(&name);
+        assert_eq!((totals.waits.iter().sum::<u64>(), totals.waited_ms), expected);
+    }
+}
+
+#[tokio::test]
 async fn problems_of_handlers_are_listed() {
     let mut settings = QueueSettings::default();
     let consumer = settings.consumers.entry(name("mail")).or_default();

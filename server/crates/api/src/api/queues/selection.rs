@@ -77,7 +77,7 @@ async fn change(
     let changed = context.queues.change_counted(&queue, &counted, action).await?;
     changed.ok_or_else(|| {
         ApiError::not_found(format!(
-            "nothing was changed, because the count of the messages of `{queue}` has expired or was used; select them again"
+            "nothing was changed, because the count of the messages of `{queue}` has expired or was used, or the node has restarted since; repeat the action to count them again"
         ))
     })
 }

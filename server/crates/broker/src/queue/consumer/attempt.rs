@@ -245,7 +245,7 @@ impl Attempt {
             }
             AttemptOutcome::Interrupted => Settlement::Released(Duration::ZERO),
             AttemptOutcome::LeaseLost => {
-                queues.record_attempt(queue, Settled::Stale, self.ran);
+                queues.record_attempt(queue, &self.lease, Settled::Stale, self.ran);
                 return Ok(None);
             }
         };

@@ -110,7 +110,7 @@ impl AttemptOutcome {
     }
 }
 
-/// Returns the text of an error that the callee returned.
+/// Returns the text of an error that the callee returned. It is shown behind the outcome, so it does not repeat that.
 fn describe_callee_error(
     context: &AttemptContext,
     lease: &Lease,
@@ -120,15 +120,15 @@ fn describe_callee_error(
     let Some(function) = &lease.function else {
         let message = context.receiver(called).error_text(value);
         return message.map_or_else(
-            || "the handler returned an error".to_owned(),
+            || "the handler gave no details".to_owned(),
             |text| to_stored(context, &text),
         );
     };
     let handler = lease.handler.as_ref();
     let detail = handler.and_then(|handler| (context.config.format_error)(handler, function, value));
     match detail {
-        Some(detail) => format!("`{function}` returned an error: {}", to_stored(context, &detail)),
-        None => format!("`{function}` returned an error"),
+        Some(detail) => format!("`{function}`: {}", to_stored(context, &detail)),
+        None => format!("`{function}` gave no details"),
     }
 }
 

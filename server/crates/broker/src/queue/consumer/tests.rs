@@ -257,11 +257,8 @@ async fn missing_handler_of_calls_is_listed() {
 async fn callee_error_is_stored_truncated() {
     static LONG: LazyLock<String> = LazyLock::new(|| "é".repeat(ERROR_BYTES_MAX));
     for (value, end) in [
-        ("", "returned an error"),
-        (
-            "no such street",
-            "returned an error: email shop:email/email.send no such street",
-        ),
+        ("", "gave no details"),
+        ("no such street", "`: email shop:email/email.send no such street"),
         (LONG.as_str(), "é…"),
     ] {
         let harness = harness(&[FakeBehavior::Err(value.as_bytes())]).await;
