@@ -91,6 +91,27 @@ pub fn failure(test: &LoadTest) -> Option<String> {
     Some(in_words(Subject::of_kind(test.kind), error))
 }
 
+/// Returns what a page shows in place of `shown` when the node has no test. Only a restart makes it forget one.
+pub fn lost(shown: LoadTest) -> Option<LoadTest> {
+    let error = match shown.run {
+        _ if shown.is_traffic => "The traffic has ended, because the node has restarted. Send it again.",
+        Some(_) => "The test has ended early, because the node has restarted. Its report lacks the rest.",
+        None => "The test has ended without a report, because the node has restarted. Start it again.",
+    };
+
+    // It stays until the next test, although the node goes on to report none.
+    let is_lost = shown.state == LoadTestState::Running || shown.error.as_deref() == Some(error);
+    is_lost.then(|| LoadTest {
+        state: LoadTestState::Failed,
+        error: Some(error.to_owned()),
+        is_stopped: false,
+        has_report: false,
+        notices: Vec::new(),
+        estimates: Vec::new(),
+        ..shown
+    })
+}
+
 /// Returns the page with the result of a test, once its run is stored.
 pub fn report(test: &LoadTest) -> Option<Route> {
     let run = test.run?;
@@ -158,6 +179,16 @@ mod tests {
             path(json!({ "run": 4, "repeats": 3, "is_stopped": true })).unwrap(),
             "/load/4"
         );
+    }
+
+    #[test]
+    fn running_test_that_the_node_has_forgotten_names_the_restart() {
+        let ended = lost(test(json!({ "state": "running" }))).unwrap();
+        let text = failure(&ended).unwrap();
+
+        assert!(text.contains("without a report, because the node has restarted"));
+        assert_eq!(lost(ended.clone()), Some(ended));
+        assert_eq!(lost(test(json!({ "state": "finished" }))), None);
     }
 
     #[test]

@@ -88,10 +88,10 @@ pub fn page(name: HandlerName) -> AnyView {
     let own = name.clone();
     let is_file = Memo::new(move |_| live.handler(&own, |handler| handler.part_of.is_none()) != Some(false));
     let deleted = name.clone();
-    let can_delete = Memo::new(move |_| is_file.get() && version.is_some());
-    let remove = move || can_delete.get().then(|| control::delete(&deleted));
+    let can_change = Memo::new(move |_| is_file.get() && version.is_some());
+    let remove = move || can_change.get().then(|| control::delete(&deleted));
     let newer = name.clone();
-    let upload = move || is_file.get().then(|| files().card(Some(newer.clone())));
+    let upload = move || can_change.get().then(|| files().card(Some(newer.clone())));
     let shown = name.clone();
     let about = move || live.handler(&name, subtitle);
     let content = move || {

@@ -77,7 +77,10 @@ impl LoadStatus {
             if let Some(status) = response.ok().filter(|_| known() == before) {
                 set_if_changed(self.has_scenario, Some(status.has_scenario));
                 set_if_changed(self.stored_runs, status.stored_runs);
-                set_if_changed(self.test, status.test);
+                let test = status
+                    .test
+                    .or_else(|| load_test::lost(self.test.try_get_untracked()??));
+                set_if_changed(self.test, test);
             }
         });
     }

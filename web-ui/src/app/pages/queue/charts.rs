@@ -14,6 +14,10 @@ use crate::queues::history::{Measure, caption, heading};
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
+/// Explains why the charts can differ from the tabs below them, and from the age of the oldest message.
+const SCOPE: &str = "The charts leave out the messages of experiments, such as a comparison, and all that happened before the node \
+    started. The tabs below include both. A wait counts only after the handler has run for its message.";
+
 /// Name of a chart, its figure, the meaning of that, and its CSS class.
 type Chart = (&'static str, fn(&QueueMinute) -> u64, Measure, &'static str);
 
@@ -27,9 +31,14 @@ const CHARTS: [Chart; 8] = [
         "bad",
     ),
     ("dead", |minute| minute.dead, Measure::Count, "bad"),
-    ("wait, median", |minute| minute.wait_p50_ms, Measure::MedianMs, ""),
     (
-        "wait, longest",
+        "finished wait, median",
+        |minute| minute.wait_p50_ms,
+        Measure::MedianMs,
+        "",
+    ),
+    (
+        "finished wait, longest",
         |minute| minute.wait_max_ms,
         Measure::LongestMs,
         "",
@@ -69,6 +78,7 @@ pub fn card(name: &QueueName) -> AnyView {
         <section class="card" aria-label="History">
             <div class="card-head"><h2>{title}</h2><span class="small bad" role="status">{prose::changing(error)}</span></div>
             <div class="activity-charts queue-charts">{charts}</div>
+            <p class="small soft" data-note="charts">{SCOPE}</p>
         </section>
     }
     .into_any()
