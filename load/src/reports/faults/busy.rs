@@ -105,7 +105,7 @@ impl Busy {
             }
             BusyOutcome::TooFewCores if !self.sides.is_empty() => {
                 return format!(
-                    "This machine cannot tell what a busy {subject} does to the others: of {} cores, it leaves {} \
+                    "This run cannot tell what a busy {subject} does to the others: of {} cores, it leaves {} \
                      for them, the home node and the load generator.",
                     self.cores,
                     self.cores.saturating_sub(self.own_cores)
@@ -193,6 +193,10 @@ impl Busy {
         let figures = match self.outcome {
             BusyOutcome::Protected => format!("falls from {before} to {after} in {}", split.name),
             BusyOutcome::Harmed => format!("rises from {before} to {after} in {}", split.name),
+            BusyOutcome::Same if self.cores == self.own_cores + 1 => format!(
+                "differs by less than users notice: {both}. More than {} cores may change that",
+                self.cores
+            ),
             BusyOutcome::Same => format!("differs by less than users notice: {both}"),
             _ => format!("varies too much between the rounds for an answer: {both}"),
         };

@@ -112,11 +112,13 @@ impl FaultReport {
         let fewer_text = if more.is_some() { "fewer" } else { "fewer requests succeed" };
         let gains = clauses([("more requests succeed", more), ("the others are faster", faster)]);
         let losses = clauses([(fewer_text, fewer), ("the others are slower", slower)]);
+        let same = same.map(|when| format!("nothing {when}"));
+        let equal = equal.map(|when| format!("no noticeable gain in this run {when}"));
         match (gains, losses, same.or(equal)) {
             (Some(gains), None, _) => gains,
             (Some(gains), Some(losses), _) => format!("{gains}, but {losses}"),
             (None, Some(losses), _) => format!("nothing; {losses}"),
-            (None, None, Some(measured)) => format!("nothing {measured}"),
+            (None, None, Some(measured)) => measured,
             (None, None, None) if self.impacts.is_empty() => "not known".to_owned(),
             (None, None, None) => "not known; the faults need more time, requests or users".to_owned(),
         }
@@ -435,6 +437,12 @@ mod tests {
         let conclusion = report.conclusion();
         assert_eq!(conclusion.heading, "What apart brings: not known");
         assert_eq!(conclusion.paragraphs, [report.busy[0].sentence()]);
+
+        report.busy[0].outcome = BusyOutcome::Same;
+        assert_eq!(
+            report.verdict(),
+            "What apart brings: no noticeable gain in this run while ad is busy."
+        );
     }
 
     #[test]

@@ -208,7 +208,9 @@ mod tests {
             busy.outcome = judge(&mut busy, ["a", "b"], &blocks);
             busy
         };
-        assert_eq!(judged([11, 13, 10, 12, 14, 11]).outcome, BusyOutcome::Same);
+        let same = judged([11, 13, 10, 12, 14, 11]);
+        assert_eq!(same.outcome, BusyOutcome::Same);
+        assert!(same.sentence().ends_with("More than 2 cores may change that."));
 
         let open = judged([11, 60, 10, 45, 9, 80]);
         assert_eq!(open.outcome, BusyOutcome::TooFewCores);
