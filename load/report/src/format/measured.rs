@@ -25,6 +25,8 @@ impl MeasuredChange {
             let last = self
                 .last_digit()
                 .clamp(first_digit(ns) + 1 - DIGITS_MAX, first_digit(ns) - 1);
+            // 105 ms must not become 100 ms: its zeros would look like digits, and contradict the tables.
+            let last = last.min(first_digit(unit(ns).1));
             // Rounding can reach the next unit.
             let ns = rounded(ns, last);
             format!("{} {}", number(ns, last, ns), unit(ns).0)
@@ -142,6 +144,11 @@ mod tests {
     }
 
     #[test]
+    fn imprecise_time_keeps_its_whole_units() {
+        assert_eq!(in_ms(104.8, 86.1, -43.0, 5.0).times(), "86 ms instead of 105 ms");
+    }
+
+    #[test]
     fn digits_follow_the_precision() {
         for (change, times, relative, difference) in [
             (
@@ -164,7 +171,7 @@ mod tests {
             ),
             (
                 in_ms(1.234, 0.812, -0.48, -0.37),
-                "810 µs instead of 1.23 ms",
+                "812 µs instead of 1.23 ms",
                 "34 % less",
                 "-420 ± 60 µs",
             ),
