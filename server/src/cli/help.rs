@@ -86,9 +86,17 @@ pub(super) fn short_help_has(options: &'static str) -> impl Fn(Arg) -> Arg {
 }
 
 /// Gives the error about an unknown command one suggestion. Clap also names commands that only share some letters.
+/// The error about a second `--target` gets one too.
 pub(super) fn with_suggestion(mut error: clap::Error) -> clap::Error {
     let [given, similar] = [ContextKind::InvalidSubcommand, ContextKind::SuggestedSubcommand]
         .map(|kind| error.get(kind).map(ToString::to_string).unwrap_or_default());
+    let [argument, prior] = [ContextKind::InvalidArg, ContextKind::PriorArg]
+        .map(|kind| error.get(kind).map(ToString::to_string).unwrap_or_default());
+    if argument == prior && argument.starts_with("--target ") {
+        let tip = "for several requests, write a scenario file and use '--scenario <FILE>'";
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
+
     let known = OTHER_WORDS.into_iter().find(|(word, _)| *word == given);
     match known
         .map(|(_, command)| command)

@@ -107,6 +107,13 @@ fn unknown_command_gets_at_most_one_suggestion() {
 }
 
 #[test]
+fn second_target_points_to_scenarios() {
+    let words = "cleave compare --target /a --target /b".split(' ');
+    let text = with_suggestion(command().try_get_matches_from(words).unwrap_err()).to_string();
+    assert!(text.contains("tip: for several requests"), "{text}");
+}
+
+#[test]
 fn explanations_stand_beside_or_below_their_examples() {
     assert_eq!(
         paragraph("Two\nlines:\n  a     first\n  bcd  second\n  e \\\n  f"),
