@@ -23,6 +23,12 @@ pub fn choose(survey: &Survey, bound: &[Handlers], typed: &[Cut]) -> Vec<Cut> {
         .filter(|handlers| !handlers.is_superset(&reached))
         .filter_map(Cut::new)
         .collect();
+
+    // One split can have two names. Users look for the handlers that they would split off, not for the entry point.
+    let mut inner = proposed.clone();
+    inner.retain(|cut| leaves_entries(survey, cut));
+    proposed
+        .retain(|cut| inner.contains(cut) || !inner.iter().any(|other| is_same_split(&reached, cut, other)));
     proposed.sort_by_cached_key(|cut| Reverse(promise(survey, cut)));
 
     let mut chosen: Vec<Cut> = Vec::new();
@@ -104,12 +110,15 @@ fn promise(survey: &Survey, cut: &Cut) -> (bool, i64, bool) {
     };
 
     let gain = shares.gain() - GAIN_PER_HANDLER * handlers.len() as f64;
-    let leaves_entries = handlers.iter().all(|handler| !survey.entries.contains(handler));
     (
         shares.why_no_gain().is_none(),
         (gain * 1_000.0).round() as i64,
-        leaves_entries,
+        leaves_entries(survey, cut),
     )
+}
+
+fn leaves_entries(survey: &Survey, cut: &Cut) -> bool {
+    !survey.entries.iter().any(|entry| cut.contains(entry))
 }
 
 /// Returns true if two cuts put the same handlers together: they are equal, or one moves what the other leaves.
@@ -210,6 +219,15 @@ mod tests {
             ["work"]
         );
         assert_eq!(chosen(&survey(&[Vec::new()]), &[], &[]), [""; 0]);
+    }
+
+    #[test]
+    fn split_is_named_after_the_callee_although_the_entry_point_works_more() {
+        let mut survey = survey(&[vec![called("web", "part", 100)]]);
+        survey.work_ns.insert("web".parse().unwrap(), 1e9);
+
+        assert_eq!(chosen(&survey, &[], &[]), ["part"]);
+        assert_eq!(chosen(&survey, &[], &["web"]), ["web"]);
     }
 
     #[test]

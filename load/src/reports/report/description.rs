@@ -122,7 +122,8 @@ impl Report {
         }
 
         let side = loops::costliest(self)?;
-        loops::sentence(side, (self.placements.len() > 1).then_some(side.name.as_str()))
+        let is_alike = loops::is_alike_everywhere(self, side);
+        loops::sentence(side, (!is_alike).then_some(side.name.as_str()))
     }
 
     /// Describes the report independently of its format.

@@ -2,6 +2,7 @@
 
 use cleave_load_analysis::loops::{Loop, Repeated};
 use cleave_load_analysis::statements::LOOP_MIN;
+use cleave_load_analysis::traced_calls::EdgeStats;
 use cleave_protocol::HandlerName;
 use cleave_report::document::{Section, Table};
 use cleave_report::format;
@@ -32,6 +33,24 @@ const COLUMNS: [(&str, &str); 6] = [
 pub(super) fn costliest(report: &Report) -> Option<&PlacementResult> {
     let with_loops = report.placements.iter().filter(|side| !side.loops.is_empty());
     with_loops.max_by_key(|side| side.loops[0].saving_ns)
+}
+
+/// Returns true if the first loop of a placement is in all others too, and crosses no process boundary in any of them.
+/// Which placement it costs most is then chance.
+pub(super) fn is_alike_everywhere(report: &Report, placement: &PlacementResult) -> bool {
+    let Some(first) = placement.loops.first() else {
+        return false;
+    };
+    let is_first = |found: &Loop| found.handler == first.handler && found.repeated == first.repeated;
+    let crosses = |edge: &EdgeStats| {
+        edge.remote
+            && edge.caller == first.handler.as_str()
+            && matches!(&first.repeated, Repeated::Call { callee, .. } if edge.callee == callee.as_str())
+    };
+
+    report.placements.iter().all(|side| {
+        side.loops.iter().any(is_first) && !side.calls.iter().any(|calls| calls.edges.iter().any(crosses))
+    })
 }
 
 /// Names the loop of a placement that could save most. `place` is its name, if the report has several.
@@ -66,11 +85,16 @@ pub(super) fn sentence(placement: &PlacementResult, place: Option<&str>) -> Opti
     Some(text)
 }
 
-/// Names the loop across the best cut that has one, and its part of the time that this cut adds. That part is calculated,
-/// as if all calls across the cut cost the same.
+/// Names the loop across the best cut that has one, and its part of the time that the cut of its callee adds, or else that
+/// best cut. The part is calculated, as if all calls across the cut cost the same.
 pub(super) fn sentence_of_cut(ranking: &Ranking) -> Option<String> {
-    let mut cuts = ranking.cuts.iter();
-    let (cut, found) = cuts.find_map(|cut| Some((cut, cut.crossing_loop.as_ref()?)))?;
+    let cuts = ranking.cuts.iter();
+    let mut cuts = cuts.filter_map(|cut| Some((cut, cut.crossing_loop.as_ref()?)));
+    let (best, first) = cuts.clone().next()?;
+    let of_callee = cuts.find(|(cut, found)| {
+        found.handler == first.handler && found.callee == first.callee && cut.cut.contains(&found.callee)
+    });
+    let (cut, found) = of_callee.unwrap_or((best, first));
     let share = (found.spare_calls / cut.crossing_calls).min(1.0);
 
     let time = cut
@@ -178,6 +202,18 @@ mod tests {
 
         let read = Report::from_json(report.to_json().as_bytes()).unwrap();
         assert_eq!(read.placements[1].loops, sequential_loop());
+    }
+
+    #[test]
+    fn loop_that_is_local_in_all_placements_names_none() {
+        let mut report = comparison();
+        for side in &mut report.placements {
+            side.loops = sequential_loop();
+            side.calls = None;
+        }
+
+        let screen = report.to_document().to_screen().replace('\n', " ");
+        assert!(screen.contains("would save 2.00 to 20.0 ms."), "{screen}");
     }
 
     #[test]

@@ -164,8 +164,14 @@ fn first_screen_says_what_batching_saves_of_the_time_that_a_cut_adds() {
             }),
             ..cut("stock", 0.02, added_ms)
         };
-        let others = (2..8).map(|number| cut(&format!("other{number}"), 0.01, 1.5));
-        let mut report = report(others.chain([chatty, cut("catalog", 0.5, 0.2)]).collect());
+        // The cut of the caller ranks higher, and the same loop crosses it.
+        let caller = RankedCut {
+            crossing_calls: 40.0,
+            crossing_loop: chatty.crossing_loop.clone(),
+            ..cut("pricing", 0.4, 0.05)
+        };
+        let others = (3..8).map(|number| cut(&format!("other{number}"), 0.01, 1.5));
+        let mut report = report(others.chain([caller, chatty, cut("catalog", 0.5, 0.2)]).collect());
         report.sizes = Some(sizes(None));
 
         let screen = report.to_document().to_screen().replace('\n', " ");
