@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn time_that_is_rounded_up_gets_the_next_unit() {
-        assert_eq!(in_ms(0.998, 2.7, 1.2, 2.2).times(), "2.7 ms instead of 1.00 ms");
+        assert_eq!(in_ms(0.9998, 2.7, 1.2, 2.2).times(), "2.7 ms instead of 1.000 ms");
     }
 
     #[test]
