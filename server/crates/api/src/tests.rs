@@ -826,9 +826,10 @@ async fn serves_map_edge_costs_and_history() {
     let harness = Harness::open().await;
     let mut empty = harness.get("/api/v1/edges/costs").await.json();
     assert!(empty["now_unix_ms"].take().as_u64() > Some(0));
+    assert!(empty["counted_since_unix_ms"].take().as_u64() > Some(0));
     assert_eq!(
         empty,
-        serde_json::json!({"now_unix_ms": null, "requests": 0, "calls": 0, "edges": []})
+        serde_json::json!({"now_unix_ms": null, "counted_since_unix_ms": null, "requests": 0, "calls": 0, "edges": []})
     );
     let address = format!("{}/cart", harness.ingress);
     assert_eq!(

@@ -65,6 +65,7 @@ impl Tab<'_> {
     }
 
     fn leave(self) {
+        self.renew();
         self.api.fetch(&endpoints::END_LESSON.at(self.id));
     }
 }
