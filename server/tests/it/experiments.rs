@@ -18,7 +18,7 @@ use cleave_protocol::api::load_tests::{LoadTestRequest, LoadTestState};
 use serde_json::{Value, json};
 
 use crate::demo::DemoProcess;
-use crate::support::{Home, Req, Response, Visitor, children_of, cleave, read_component, wait_for};
+use crate::support::{Home, Req, Response, Visitor, children_of, cleave, is_alive, read_component, wait_for};
 
 /// A comparison that does not end by itself during a test.
 const LONG_COMPARISON: &str = "--target /cart --split cart --rate 10 --duration 1h";
@@ -279,6 +279,32 @@ fn message_of_an_edge_that_an_experiment_has_queued_is_delivered_after_it() {
     );
     let queue = home.wait_queue(QUEUE, |queue| queue.done > 0 && queue.ready + queue.leased == 0);
     assert_eq!(queue.done, 1, "real orders call directly");
+}
+
+#[test]
+fn load_test_of_the_api_ends_with_a_killed_node() {
+    let mut home = Home::shop().start();
+    let request = LoadTestRequest {
+        rate_per_s: Some(20.0),
+        duration_s: Some(600),
+        ..LoadTestRequest::default()
+    };
+    let start = Req::to(&endpoints::START_LOAD_TEST).json(&json!(request));
+    assert_eq!(home.api.send(start).status, 202);
+    wait_for("requests", || {
+        let requests = home.api.fetch(&endpoints::STATUS).requests.unwrap();
+        (requests > 20).then_some(()).ok_or_else(String::new)
+    });
+    let generators = children_of(home.pid());
+    assert!(!generators.is_empty());
+
+    home.kill();
+    home.restart();
+
+    wait_for("the end of the load generator", || {
+        let has_ended = !generators.iter().copied().any(is_alive);
+        has_ended.then_some(()).ok_or_else(String::new)
+    });
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use std::process::ExitCode;
 
 use cleave_load::experiments::job::{Job, Task};
-use cleave_load::reports::experiment::Kind;
 
 use super::execution::Execution;
 use super::output::OutputArgs;
@@ -19,6 +18,9 @@ pub(super) async fn run() -> Result<ExitCode, Error> {
 }
 
 async fn read_and_run() -> Result<ExitCode, Error> {
+    // A restarted node would get the requests of a test that it can neither show nor stop.
+    cleave_os::system().end_with_parent().map_err(Error::failed)?;
+
     let job: Job = serde_json::from_reader(std::io::stdin().lock())
         .map_err(|error| usage!("standard input is no job of this version ({error}); restart the node"))?;
     let output = OutputArgs {
@@ -44,9 +46,5 @@ async fn read_and_run() -> Result<ExitCode, Error> {
     };
     execution.origin = Some(job.target);
 
-    // Nothing else tells the traffic that its node has ended, because it has no lease.
-    if execution.experiment.kind == Kind::Traffic {
-        cleave_os::system().end_with_parent().map_err(Error::failed)?;
-    }
     Box::pin(execution.run()).await
 }
