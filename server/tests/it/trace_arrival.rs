@@ -82,6 +82,9 @@ fn node_with_a_trace_on_its_way() -> String {
         if head.contains(ID) {
             return new.as_ref().map(detail);
         }
+        if head.contains("trace.id") {
+            return Some(list(head, &Vec::from_iter(&new)));
+        }
         Some(list(head, &[new.as_ref().unwrap_or(&older)]))
     })
 }
