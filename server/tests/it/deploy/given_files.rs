@@ -118,6 +118,10 @@ fn files_are_served_and_followed_and_never_changed() {
     assert!(status.success(), "{output}");
     assert_eq!(fs::read(file).unwrap(), answering(2));
     assert_eq!(count_entries(&workspace.work), 4);
+
+    // A folder that is deleted is not offered as a place for files.
+    let temporary = workspace.temporary.path().to_string_lossy();
+    assert!(!output.contains(&*temporary), "{output}");
     assert_eq!(count_entries(&workspace.temporary), 0);
 }
 
