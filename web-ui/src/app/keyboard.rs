@@ -23,7 +23,7 @@ const KEYS: [(&str, &str); 14] = [
     ("Esc", "Close a menu or the details of a call, cancel a drag"),
     ("x", "Select row (traces, messages)"),
     ("[  ]", "Previous / next span, search hit or tour step"),
-    ("←  →", "Collapse / expand row"),
+    ("←  →", "Collapse / expand row, previous / next tab"),
     ("w  s  0", "Zoom in, zoom out, reset zoom"),
     ("a  d", "Pan left / right"),
     ("p", "Pause / resume a live list"),
@@ -44,6 +44,9 @@ pub fn start(navigation: Navigation, help: RwSignal<bool>, search: RwSignal<bool
         }
         if should_ignore_key(&event) {
             return;
+        }
+        if move_between_tabs(&event.key()).is_some() {
+            return event.prevent_default();
         }
         let key = event.key();
         let now = js_sys::Date::now();
@@ -136,6 +139,28 @@ fn is_typing(event: &KeyboardEvent) -> bool {
 
 fn click(selector: &str) -> bool {
     find(selector).map(|element| element.click()).is_some()
+}
+
+/// Selects another tab of the list that has the focus. The arrows wrap around. Returns `None` if the key is not for it.
+fn move_between_tabs(key: &str) -> Option<()> {
+    let current = focused()?;
+    let list = current.closest("[role=tablist]").ok()??;
+    let found = list.query_selector_all("[role=tab]").ok()?;
+    let tabs: Vec<HtmlElement> = (0..found.length())
+        .filter_map(|at| found.item(at)?.dyn_into().ok())
+        .collect();
+
+    let at = tabs.iter().position(|tab| *tab == current)?;
+    let last = tabs.len() - 1;
+    let next = match key {
+        "ArrowLeft" => at.checked_sub(1).unwrap_or(last),
+        "ArrowRight" => (at + 1) % tabs.len(),
+        "Home" => 0,
+        "End" => last,
+        _ => return None,
+    };
+    tabs[next].click();
+    tabs[next].focus().ok()
 }
 
 /// Toggles the checkbox of the focused row.

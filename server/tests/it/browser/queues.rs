@@ -167,6 +167,44 @@ pub(super) async fn delete_while_refused(page: &mut Page, home: &Home) {
     }
 }
 
+/// Each key selects a tab and takes the focus there. Only the selected tab is a stop of the Tab key.
+pub(super) async fn move_between_tabs(page: &mut Page) {
+    let tabs = page.attributes("[role='tab']", "data-tab").await;
+    let last = tabs.len() - 1;
+    page.click("[role='tab']").await;
+
+    for (key, at) in [
+        ("ArrowRight", 1),
+        ("End", last),
+        ("ArrowRight", 0),
+        ("ArrowLeft", last),
+        ("Home", 0),
+    ] {
+        page.send_key(key).await;
+        page.wait_for(&format!("[data-tab='{}'][aria-selected='true']:focus", tabs[at]))
+            .await;
+        assert_eq!(
+            page.attributes("[role='tab'][tabindex='0']", "data-tab").await,
+            [tabs[at].as_str()]
+        );
+    }
+}
+
+/// Figures and curves of a row are on one line, although their captions differ in length.
+pub(super) async fn align_charts_on_phone(page: &mut Page) {
+    page.set_viewport(390, 800, 1.0).await;
+    page.wait_until_idle().await;
+
+    for part in ["b", "svg"] {
+        let tops = format!(
+            "Array.from(document.querySelectorAll('.queue-charts {part}'), part => Math.round(part.getBoundingClientRect().top))"
+        );
+        let tops: Vec<i64> = serde_json::from_value(page.evaluate(&tops).await).expect("a list of numbers");
+        assert_eq!(tops.len(), 8);
+        assert!(tops.chunks(2).all(|row| row[0] == row[1]), "{part}: {tops:?}");
+    }
+}
+
 /// Places an order whose e-mail cannot be sent, and waits until the message is dead.
 pub(super) fn fail_email(home: &Home) {
     let mut visitor = home.visitor();

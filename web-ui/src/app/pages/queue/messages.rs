@@ -94,6 +94,7 @@ fn tabs(messages: MessagesState, queue: Memo<Option<Queue>>) -> AnyView {
                 role="tab"
                 data-tab=state.as_str()
                 aria-selected=move || (messages.state() == state).to_string()
+                tabindex=move || if messages.state() == state { "0" } else { "-1" }
                 on:click=move |_| messages.address.edit(|search| search.state = Some(state))
             >
                 {label} " " <span class="num" class:bad=is_bad class:faint=move || !is_bad()>{shown}</span>
