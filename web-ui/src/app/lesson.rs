@@ -16,8 +16,12 @@ use super::api::{self, problem_text};
 use super::browser_storage::{store_in_tab, stored_in_tab};
 
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
-/// Time for which a lease outlives its page, in ms. The browser does not say if it closes a page or reloads it.
-const RELOAD_MS: u64 = 10_000;
+/// Length of the lease of a visible page, and of one that is reloaded, in ms.
+const VISIBLE_MS: u64 = 90_000;
+/// Length of the lease of a hidden page, in ms. Its timers run once a minute, or not at all.
+const HIDDEN_MS: u64 = EXPIRES_IN_MS_MAX;
+/// Time for which a lease outlives its page, in ms. It also covers a reload in browsers that do not announce one.
+const CLOSED_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Lesson {
@@ -43,6 +47,8 @@ thread_local! {
         is_shown: Cell::new(false),
         has_changes: ArcRwSignal::new(false),
     });
+    /// True if another page of this node is about to replace this one, and will renew its leases.
+    static HAS_SUCCESSOR: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Renews the leases of this tab until it is closed.
@@ -57,9 +63,14 @@ fn keep_leases() {
     renew_all();
     set_interval(renew_all, RENEWAL_INTERVAL);
 
+    // This event precedes `pagehide`. It has an activation if the next page is of this node, as after a reload.
+    window_event_listener_untyped("pageswap", |event| {
+        let activation = js_sys::Reflect::get(&event, &"activation".into());
+        HAS_SUCCESSOR.set(activation.is_ok_and(|activation| activation.is_object()));
+    });
     window_event_listener_untyped("pagehide", |_| {
         let renewal = LessonRenewal {
-            expires_in_ms: RELOAD_MS,
+            expires_in_ms: if HAS_SUCCESSOR.take() { VISIBLE_MS } else { CLOSED_MS },
         };
         for id in LESSONS.into_iter().filter_map(Lesson::id) {
             api::send_at_unload(&endpoints::RENEW_LESSON.at(id), &renewal);
@@ -109,7 +120,7 @@ impl Lesson {
 
     async fn renew(self, id: &str) -> Result<(), String> {
         let renewal = LessonRenewal {
-            expires_in_ms: EXPIRES_IN_MS_MAX,
+            expires_in_ms: if document().hidden() { HIDDEN_MS } else { VISIBLE_MS },
         };
         let renewed = api::send(&endpoints::RENEW_LESSON.at(id), &renewal).await;
         self.update(id, renewed.map_err(problem_text)?.has_changes);
@@ -156,7 +167,7 @@ impl Lesson {
             Err(problem) if problem.status != 404 => Err(format!(
                 "{} The changes end by themselves within {} s.",
                 problem_text(problem),
-                EXPIRES_IN_MS_MAX / 1_000
+                VISIBLE_MS / 1_000
             )),
             _ => Ok(()),
         }

@@ -9,8 +9,8 @@ use super::faults::HandlerFault;
 use super::placement::Placement;
 use crate::{EdgePattern, HandlerName, QueueName};
 
-/// Longest time for which a lease is renewed, in ms. A browser runs the timers of a hidden tab once a minute.
-pub const EXPIRES_IN_MS_MAX: u64 = 90_000;
+/// Longest time for which a lease is renewed, in ms. A browser can freeze a hidden tab, which then renews nothing.
+pub const EXPIRES_IN_MS_MAX: u64 = 30 * 60_000;
 /// Longest id of a lesson.
 pub const ID_BYTES_MAX: usize = 64;
 

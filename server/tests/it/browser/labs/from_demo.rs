@@ -72,24 +72,42 @@ async fn wait_for_response(page: &mut Page, path: &str, condition: &str) {
         .await;
 }
 
-/// A page that is unloaded shortens its lease to 10 s. This script decides how that time passes: it outlasts any reload,
-/// and is over at once after `prepareClosing()`, which also lets no other renewal arrive later.
-const UNLOAD_CONTROL: &str = "(() => {
+/// Notes the length of each renewal, also across a reload, and changes none. `prepareClosing()` holds back the next
+/// periodic ones, which could arrive after the last one on a busy machine.
+const RENEWAL_LOG: &str = "(() => {
     const fetchReal = window.fetch;
     const renewals = [];
     let isClosing = false;
 
     window.fetch = (url, init) => {
         if (init?.method !== 'PUT' || !String(url).includes('/lessons/')) return fetchReal(url, init);
-        if (init.keepalive && JSON.parse(init.body).expires_in_ms === 10000) {
-            return fetchReal(url, { ...init, body: JSON.stringify({ expires_in_ms: isClosing ? 1 : 90000 }) });
-        }
-        if (isClosing) return new Promise(() => {});
-        renewals.push(fetchReal(url, init));
+        if (isClosing && !init.keepalive) return new Promise(() => {});
+
+        const length = JSON.parse(init.body).expires_in_ms;
+        if (init.keepalive) sessionStorage.leaseAtUnload = length;
+        renewals.push(fetchReal(url, init).then(response => (response.ok && (window.lease = length), response)));
         return renewals.at(-1);
     };
     window.prepareClosing = () => (isClosing = true, Promise.allSettled(renewals).then(() => true));
 })()";
+
+/// The lease is long enough for a slow reload, and for a hidden tab whose timers no longer run.
+async fn reload_and_hide(page: &mut Page) {
+    page.evaluate("delete sessionStorage.leaseAtUnload").await;
+    page.command("Page.reload", json!({})).await;
+    let at_unload = page
+        .wait_until("the reload", "sessionStorage.leaseAtUnload")
+        .await;
+    assert_eq!(at_unload, "90000");
+    page.wait_for("[data-action='undo']").await;
+
+    page.evaluate("void Object.defineProperty(document, 'hidden', { value: true, configurable: true })")
+        .await;
+    page.wait_until("a lease of 30 minutes", "window.lease === 1800000")
+        .await;
+    page.evaluate("delete document.hidden").await;
+    page.wait_until("the usual lease", "window.lease === 90000").await;
+}
 
 /// Closes the page. The browser goes on until its last request has arrived.
 async fn close_and_wait_for_expiry(page: &mut Page, url: &str) {
@@ -110,7 +128,7 @@ async fn close_and_wait_for_expiry(page: &mut Page, url: &str) {
 #[ignore = "needs browser"]
 fn changes_survive_a_reload_and_end_with_leaving_or_closing() {
     let scenario = async |page: &mut Page, url: &str| {
-        page.add_init_script(UNLOAD_CONTROL).await;
+        page.add_init_script(RENEWAL_LOG).await;
         page.goto(&format!("{url}/labs/paxos/1")).await;
         deploy(page).await;
         page.wait_for("[data-action='do-1']").await;
@@ -132,6 +150,7 @@ fn changes_survive_a_reload_and_end_with_leaving_or_closing() {
         page.wait_for("[data-action='undo']").await;
         page.goto(&format!("{url}/learn/3")).await;
         page.wait_for("[data-action='undo']").await;
+        reload_and_hide(page).await;
         close_and_wait_for_expiry(page, url).await;
     };
     with_demo(scenario, |_| ());
