@@ -22,7 +22,13 @@ const ROUNDS: usize = 3;
 const STEPS_PER_ROUND: usize = 25;
 
 /// Each lab with the participant that gets faults.
-const LABS: [(&str, &str); 2] = [("two-phase-commit", "payment-1"), ("pubsub", "search-1")];
+const LABS: [(&str, &str); 5] = [
+    ("two-phase-commit", "payment-1"),
+    ("paxos", "acceptor-1"),
+    ("raft", "raft-1"),
+    ("gossip", "gossip-01"),
+    ("pubsub", "search-1"),
+];
 /// The delays tell whose fault it is.
 const OPERATOR_DELAY_MS: u64 = 1;
 const LAB_DELAY_MS: u64 = 2;
@@ -88,6 +94,14 @@ impl Scenario<'_> {
     fn tab(&self, index: usize) -> Tab<'_> {
         let id = &self.tabs[index];
         Tab { api: self.api, id }
+    }
+
+    /// Chance alone could leave out a lab.
+    fn start_all_labs(&mut self) {
+        for (lab, _) in LABS {
+            self.owners.insert(lab, 0);
+            self.tab(0).start_lab(lab);
+        }
     }
 
     fn step_of_tour(&mut self, index: usize) {
@@ -243,6 +257,9 @@ fn node_has_only_the_settings_of_the_operator_and_its_former_memory_afterwards()
         owners: BTreeMap::new(),
     };
 
+    let offered = api.fetch(&endpoints::LABS).items.into_iter().map(|lab| lab.name);
+    assert_eq!(Vec::from_iter(offered), LABS.map(|(lab, _)| lab));
+    scenario.start_all_labs();
     for _ in 0..ROUNDS {
         (0..STEPS_PER_ROUND).for_each(|_| scenario.step());
         (0..scenario.tabs.len()).for_each(|index| scenario.close(index));
