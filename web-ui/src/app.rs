@@ -19,6 +19,7 @@ mod pages;
 mod search_dialog;
 mod shell;
 mod theme;
+mod unload_guard;
 mod version;
 mod waiting;
 mod while_shown;

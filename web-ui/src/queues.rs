@@ -3,11 +3,10 @@
 pub mod history;
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::handlers::{Handler, HandlerState};
-use cleave_protocol::api::queues::{Engine, Queue, Topic};
+use cleave_protocol::api::queues::{Engine, Queue, ReplayRequest, Subscriber, Topic};
 use cleave_protocol::{HandlerName, QueueName};
 
 use crate::{format, headlines};
@@ -119,19 +118,54 @@ pub fn expected_wait_ms(queue: &Queue) -> Option<u64> {
     is_known.then(|| (queue.ready as f64 / queue.done_rate_per_s * 1e3) as u64)
 }
 
-/// Returns the offsets before `end` that a queue has not received from its topic. Fails if there are none.
-pub fn offsets_behind(topics: &[Topic], name: &QueueName, end: i64) -> Result<Range<i64>, String> {
+/// Returns the topic of a queue, and the queue's position in it.
+pub fn subscription<'t>(
+    topics: &'t [Topic],
+    name: &QueueName,
+) -> Result<(&'t Topic, &'t Subscriber), String> {
     let found = topics.iter().find_map(|topic| {
         let subscriber = topic.queues.iter().find(|subscriber| subscriber.queue == *name)?;
-        Some((topic, subscriber.cursor))
+        Some((topic, subscriber))
     });
-    let (topic, cursor) = found.ok_or("The queue has no topic.")?;
+    let (topic, subscriber) = found.ok_or("The queue has no topic.")?;
+    topic.problem.clone().map_or(Ok((topic, subscriber)), Err)
+}
 
-    let offsets = cursor + 1..end.min(topic.last_offset + 1);
-    match &topic.problem {
-        Some(problem) => Err(problem.clone()),
-        None if offsets.is_empty() => Err("The queue has already received all messages.".to_owned()),
-        None => Ok(offsets),
+/// Returns the question before a replay, and its request. A skip spares the messages that are published later.
+pub fn replay_question(
+    topic: &Topic,
+    subscriber: &Subscriber,
+    chosen: ReplayRequest,
+) -> Result<(String, ReplayRequest), String> {
+    let name = &topic.name;
+    let messages_before = |offset: i64| {
+        let count = offset
+            .min(topic.last_offset + 1)
+            .saturating_sub(subscriber.cursor + 1);
+        (count > 0).then(|| format::plural(count.unsigned_abs(), "message", "messages"))
+    };
+    let skip = |offset: i64| {
+        let text = format!(
+            "The queue will never receive {} of `{name}`.",
+            messages_before(offset)?
+        );
+        Some((text, ReplayRequest::SkipBefore(offset.min(topic.last_offset + 1))))
+    };
+    let repeats = format!("The queue also receives messages of `{name}` that it has already processed.");
+
+    match chosen {
+        ReplayRequest::Latest => {
+            skip(i64::MAX).ok_or_else(|| "The queue has already received all messages.".to_owned())
+        }
+        ReplayRequest::Offset(offset) | ReplayRequest::SkipBefore(offset) => {
+            Ok(skip(offset).unwrap_or((repeats, chosen)))
+        }
+        ReplayRequest::TimeUnixMs(_) if subscriber.lag > 0 => {
+            let text =
+                format!("{repeats} It will never receive those before that time which it still lacks.");
+            Ok((text, chosen))
+        }
+        ReplayRequest::Earliest | ReplayRequest::TimeUnixMs(_) => Ok((repeats, chosen)),
     }
 }
 
@@ -259,8 +293,18 @@ mod tests {
             "name": "news", "messages": 9, "last_offset": 9, "queues": [{"queue": "mail", "cursor": 7, "lag": 2}],
         });
         let topics = [serde_json::from_value(topic).unwrap()];
-        let behind = |end| offsets_behind(&topics, &queue("mail").name, end).ok();
-        assert_eq!([i64::MAX, 9, 8].map(behind), [Some(8..10), Some(8..9), None]);
+        let (topic, subscriber) = subscription(&topics, &queue("mail").name).unwrap();
+        let ask = |chosen| replay_question(topic, subscriber, chosen).unwrap();
+
+        let text = "The queue will never receive 2 messages of `news`.".to_owned();
+        assert_eq!(ask(ReplayRequest::Latest), (text, ReplayRequest::SkipBefore(10)));
+        let text = "The queue will never receive 1 message of `news`.".to_owned();
+        assert_eq!(
+            ask(ReplayRequest::Offset(9)),
+            (text, ReplayRequest::SkipBefore(9))
+        );
+        assert_eq!(ask(ReplayRequest::Offset(8)).1, ReplayRequest::Offset(8));
+        assert!(ask(ReplayRequest::TimeUnixMs(1)).0.contains("never receive"));
     }
 
     fn engine(durability: &str) -> Engine {

@@ -72,6 +72,7 @@ mod placement_under_load;
 mod placement_words;
 mod policies;
 mod portable;
+mod preconditions;
 mod predict;
 mod predict_url;
 mod programs;

@@ -21,6 +21,7 @@ use wasm_bindgen_futures::JsFuture;
 use web_sys::{AbortSignal, Blob, File, ProgressEvent, RequestInit, Response, XmlHttpRequest};
 
 use super::navigation;
+use super::unload_guard::UnloadGuard;
 use crate::format::escape_bidi;
 
 /// Timeout of a request. Placement changes are accepted at once, so no response takes this long.
@@ -63,7 +64,7 @@ pub struct WithOriginal<T> {
 pub async fn fetch_with_original<T: DeserializeOwned>(
     endpoint: &Endpoint<(), (), T>,
 ) -> Result<WithOriginal<T>, Problem> {
-    let text = request(endpoint.route.method, endpoint.url(), None).await?;
+    let text = request(endpoint.route.method, endpoint.url(), None, None).await?;
     Ok(WithOriginal {
         original: parse(&text)?,
         shown: parse(&escape_bidi(text))?,
@@ -72,7 +73,7 @@ pub async fn fetch_with_original<T: DeserializeOwned>(
 
 /// Returns true if the server says that a resource does not exist.
 pub async fn is_missing<Q, T>(endpoint: &Endpoint<Q, (), T>) -> bool {
-    let response = request(endpoint.route.method, endpoint.url(), None).await;
+    let response = request(endpoint.route.method, endpoint.url(), None, None).await;
     response.is_err_and(|problem| problem.status == 404)
 }
 
@@ -80,6 +81,15 @@ pub async fn is_missing<Q, T>(endpoint: &Endpoint<Q, (), T>) -> bool {
 pub async fn send<Q, B: Serialize, R: DeserializeOwned>(
     endpoint: &Endpoint<Q, B, R>,
     body: &B,
+) -> Result<R, Problem> {
+    send_if(endpoint, body, None).await
+}
+
+/// Like [`send`]. With an `etag`, the status is 412 and nothing changes if the subject has another one.
+pub async fn send_if<Q, B: Serialize, R: DeserializeOwned>(
+    endpoint: &Endpoint<Q, B, R>,
+    body: &B,
+    etag: Option<&str>,
 ) -> Result<R, Problem> {
     let body = serde_json::to_string(body).map_err(|error| invalid_response(&error.to_string()))?;
     let method = endpoint.route.method;
@@ -89,13 +99,13 @@ pub async fn send<Q, B: Serialize, R: DeserializeOwned>(
         ("null", _) => None,
         (json, _) => Some(json),
     };
-    parse(&escape_bidi(request(method, endpoint.url(), body).await?))
+    parse(&escape_bidi(request(method, endpoint.url(), body, etag).await?))
 }
 
 /// Like [`fetch`], for a `POST` that compiles and so can take as long as an upload.
 pub async fn fetch_slowly<Q, R: DeserializeOwned>(endpoint: &Endpoint<Q, (), R>) -> Result<R, Problem> {
     let body = js_sys::Array::of1(&js_sys::Uint8Array::from(b"{}".as_slice()));
-    send_pieces(endpoint, "application/json", &body, drop).await
+    send_pieces(endpoint, "application/json", &body, drop, UnloadGuard::new()).await
 }
 
 /// Sends a request that outlives the page. Nobody learns its outcome.
@@ -104,16 +114,21 @@ pub fn send_at_unload<Q, B: Serialize, R>(endpoint: &Endpoint<Q, B, R>, body: &B
     init.set_method(endpoint.route.method);
     // Fails only if the value is not an object.
     let _ = js_sys::Reflect::set(&init, &"keepalive".into(), &true.into());
-    if serde_json::to_string(body).is_ok_and(|body| set_json_body(&init, &body).is_ok()) {
+    if serde_json::to_string(body).is_ok_and(|body| set_content(&init, Some(&body), None).is_ok()) {
         let _ = leptos::prelude::window().fetch_with_str_and_init(endpoint.url(), &init);
     }
 }
 
-fn set_json_body(init: &RequestInit, body: &str) -> Result<(), JsValue> {
+fn set_content(init: &RequestInit, json: Option<&str>, etag: Option<&str>) -> Result<(), JsValue> {
     let headers = web_sys::Headers::new()?;
-    headers.set("content-type", "application/json")?;
+    if let Some(json) = json {
+        headers.set("content-type", "application/json")?;
+        init.set_body(&JsValue::from_str(json));
+    }
+    if let Some(etag) = etag {
+        headers.set("if-match", &format!("\"{etag}\""))?;
+    }
     init.set_headers(&headers);
-    init.set_body(&JsValue::from_str(body));
     Ok(())
 }
 
@@ -124,8 +139,9 @@ pub async fn upload<Q, B, T: DeserializeOwned>(
     file: &File,
     progress: impl Fn(f64) + 'static,
 ) -> Result<T, Problem> {
+    let guard = UnloadGuard::new();
     let pieces = js_sys::Array::of1(&read_file(file).await?);
-    send_pieces(endpoint, media_type, &pieces, progress).await
+    send_pieces(endpoint, media_type, &pieces, progress, guard).await
 }
 
 /// Uploads one component for each handler in one request.
@@ -134,6 +150,7 @@ pub async fn upload_form<Q, T: DeserializeOwned>(
     files: &[(HandlerName, File)],
     progress: impl Fn(f64) + 'static,
 ) -> Result<T, Problem> {
+    let guard = UnloadGuard::new();
     let form = WasmForm::new(js_sys::Math::random().to_bits());
     let pieces = js_sys::Array::new();
     for (name, file) in files {
@@ -142,7 +159,7 @@ pub async fn upload_form<Q, T: DeserializeOwned>(
         pieces.push(&JsValue::from_str(WasmForm::FIELD_END));
     }
     pieces.push(&JsValue::from_str(&form.end()));
-    send_pieces(endpoint, &form.content_type(), &pieces, progress).await
+    send_pieces(endpoint, &form.content_type(), &pieces, progress, guard).await
 }
 
 /// A file is read before it is sent, so that one that was changed or deleted is not reported as a server error.
@@ -152,12 +169,13 @@ async fn read_file(file: &File) -> Result<JsValue, Problem> {
         .map_err(|_| unreadable_file(&file.name()))
 }
 
-/// Sends texts and buffers as one body.
+/// Sends texts and buffers as one body. The node ends its work with the request, so the caller must bring a guard.
 async fn send_pieces<Q, B, T: DeserializeOwned>(
     endpoint: &Endpoint<Q, B, T>,
     media_type: &str,
     pieces: &js_sys::Array,
     progress: impl Fn(f64) + 'static,
+    guard: UnloadGuard,
 ) -> Result<T, Problem> {
     let method = endpoint.route.method;
     let url = endpoint.url();
@@ -186,6 +204,9 @@ async fn send_pieces<Q, B, T: DeserializeOwned>(
         .await
         .map_err(network_error)?
         .unchecked_into();
+    // A refusal can lead to the login page.
+    drop(guard);
+
     let status = sender.status().unwrap_or_default();
     let text = escape_bidi(sender.response_text().ok().flatten().unwrap_or_default());
     match status {
@@ -232,15 +253,13 @@ fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
     serde_json::from_str(text).map_err(|error| invalid_response(&error.to_string()))
 }
 
-async fn request(method: &str, url: &str, body: Option<&str>) -> Result<String, Problem> {
+async fn request(method: &str, url: &str, body: Option<&str>, etag: Option<&str>) -> Result<String, Problem> {
     let init = RequestInit::new();
     init.set_method(method);
     let signal = AbortSignal::timeout_with_u32(TIMEOUT_MS);
     init.set_signal(Some(&signal));
     let failure = |error| if signal.aborted() { timeout(TIMEOUT_MS) } else { network_error(error) };
-    if let Some(body) = body {
-        set_json_body(&init, body).map_err(network_error)?;
-    }
+    set_content(&init, body, etag).map_err(network_error)?;
     let answer = JsFuture::from(leptos::prelude::window().fetch_with_str_and_init(url, &init))
         .await
         .map_err(failure)?;

@@ -99,7 +99,11 @@ pub(super) fn routes(hub: Arc<Hub>) -> Router<AppState> {
 }
 
 fn node_routes() -> Router<AppState> {
-    let control = |action| async move |state, name, body| handlers::control(action, state, name, body).await;
+    let control = |action| {
+        async move |state, name, precondition, body| {
+            handlers::control(action, state, name, precondition, body).await
+        }
+    };
     TypedRouter::default()
         .serve(endpoints::STATUS, status)
         .serve(endpoints::ATTENTION, attention::list)

@@ -28,6 +28,7 @@ failures! {
     message_not_editable: CONFLICT, "not-editable", "The message cannot be changed";
     restart_required: CONFLICT, "restart-required", "The node must restart first";
     move_refused: CONFLICT, "move-refused", "The queue cannot move";
+    precondition_failed: PRECONDITION_FAILED, "precondition-failed", "It has changed meanwhile";
     message_too_large: PAYLOAD_TOO_LARGE, "too-large", "The message is too large";
     /// The `Host` header is not loopback.
     host_not_allowed: MISDIRECTED_REQUEST, "host-not-allowed", "Host not allowed";

@@ -40,6 +40,7 @@ pub mod load_tests;
 mod login;
 mod metrics;
 mod otlp;
+mod precondition;
 mod program_outputs;
 mod recent_requests;
 mod request_guard;
@@ -64,6 +65,7 @@ use std::time::Duration;
 pub use deployment::{DeployError, Deployment, HandlerFile};
 pub use error::ApiError;
 pub use otlp::{OtlpReceiver, serve_otlp};
+pub use precondition::Precondition;
 pub use program_outputs::ProgramOutputs;
 pub use recent_requests::RecentRequests;
 
@@ -224,13 +226,18 @@ pub trait HomeApi: HomeState {
         &self,
         name: HandlerName,
         command: CanaryCommand,
-    ) -> BoxFuture<'_, Result<(), Rejection>>;
+        precondition: Precondition,
+    ) -> BoxFuture<'_, Result<(), ApiError>>;
 
     /// Reads a handler's file in the handlers folder.
     fn handler_file(&self, name: HandlerName) -> BoxFuture<'_, Result<Vec<u8>, Rejection>>;
 
     /// Deletes a handler's file and waits until the handler is removed. Returns false if there is none.
-    fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, Result<bool, Rejection>>;
+    fn delete_handler(
+        &self,
+        name: HandlerName,
+        precondition: Precondition,
+    ) -> BoxFuture<'_, Result<bool, ApiError>>;
 
     /// Returns the labs whose participants have a configuration here.
     fn labs(&self) -> Vec<Lab>;
@@ -244,7 +251,8 @@ pub trait HomeApi: HomeState {
         &self,
         name: HandlerName,
         action: HandlerAction,
-    ) -> BoxFuture<'_, Result<bool, Rejection>>;
+        precondition: Precondition,
+    ) -> BoxFuture<'_, Result<bool, ApiError>>;
 
     /// Changes the delivery of an edge until the node restarts.
     fn set_delivery(&self, edge: &EdgePattern, delivery: Delivery) -> Result<(), Rejection>;

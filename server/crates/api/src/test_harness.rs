@@ -39,10 +39,10 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 
 use super::*;
-use crate::ApiError;
 use crate::experiments::Experiments;
 use crate::experiments::tests::RecordingHost;
 use crate::load_tests::LoadTests;
+use crate::{ApiError, Precondition};
 
 pub(super) const WATCHDOG: Duration = Duration::from_secs(60);
 pub(super) const INTERFACE: &str = "shop:till/till@0.1.0";
@@ -311,7 +311,12 @@ impl HomeApi for FakeHome {
         Vec::new()
     }
 
-    fn control_canary(&self, _: HandlerName, _: CanaryCommand) -> BoxFuture<'_, Result<(), Rejection>> {
+    fn control_canary(
+        &self,
+        _: HandlerName,
+        _: CanaryCommand,
+        _: Precondition,
+    ) -> BoxFuture<'_, Result<(), ApiError>> {
         Box::pin(std::future::ready(Ok(())))
     }
 
@@ -320,6 +325,7 @@ impl HomeApi for FakeHome {
             handler: self.till_handler(),
             wit: "world till {}".into(),
             interfaces: Vec::new(),
+            etag: "1".into(),
         })
     }
 
@@ -411,7 +417,8 @@ impl HomeApi for FakeHome {
         &self,
         wanted: HandlerName,
         _: HandlerAction,
-    ) -> BoxFuture<'_, Result<bool, Rejection>> {
+        _: Precondition,
+    ) -> BoxFuture<'_, Result<bool, ApiError>> {
         Box::pin(async move { Ok(wanted == name("till")) })
     }
 
@@ -427,7 +434,7 @@ impl HomeApi for FakeHome {
         Box::pin(async { Ok(Vec::new()) })
     }
 
-    fn delete_handler(&self, wanted: HandlerName) -> BoxFuture<'_, Result<bool, Rejection>> {
+    fn delete_handler(&self, wanted: HandlerName, _: Precondition) -> BoxFuture<'_, Result<bool, ApiError>> {
         Box::pin(async move { Ok(wanted == name("till")) })
     }
 

@@ -2,7 +2,7 @@
 //!
 //! If a command gets no response within the watchdog, this panics with the name of the command. Problems that the page
 //! reports in the meantime are collected: console errors, exceptions, violations of the content security policy and
-//! failed resources.
+//! failed resources. A dialog of the browser counts as one. It is declined, because it would block the page.
 //! Not here: the commands themselves (`page.rs`).
 
 use futures_util::{SinkExt, StreamExt};
@@ -87,6 +87,17 @@ impl Connection {
     }
 
     async fn read(&mut self, method: &str) -> Value {
+        let message = self.receive(method).await;
+        if message["method"] == "Page.javascriptDialogOpening" {
+            // No command waits for the id 0. A lost connection shows in the next read.
+            let decline =
+                json!({ "id": 0, "method": "Page.handleJavaScriptDialog", "params": { "accept": false } });
+            let _ = self.socket.send(Message::text(decline.to_string())).await;
+        }
+        message
+    }
+
+    async fn receive(&mut self, method: &str) -> Value {
         match self.socket.next().await {
             Some(Ok(Message::Text(text))) => serde_json::from_str(&text).expect("the browser speaks JSON"),
             Some(Ok(_)) => Value::Null,
@@ -106,6 +117,7 @@ fn console_error(event: &Value) -> Option<String> {
             let bad = matches!(kind, "error" | "assert");
             bad.then(|| format!("console.{kind}: {}", params["args"]))
         }
+        "Page.javascriptDialogOpening" => Some(format!("dialog: {}", params["type"].as_str()?)),
         "Log.entryAdded" => {
             let entry = &params["entry"];
             let bad = entry["level"] == "error" || entry["source"] == "security";

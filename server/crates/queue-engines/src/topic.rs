@@ -20,6 +20,8 @@ pub enum ReplayFrom {
     Offset(i64),
     /// Messages that were published at or after this time, in ms since the Unix epoch.
     Time(i64),
+    /// Like [`Self::Offset`], but a queue that has passed the offset stays where it is.
+    SkipBefore(i64),
 }
 
 /// Subscription of a queue.

@@ -28,6 +28,7 @@ fn dropped_components_are_deployed_after_a_confirmation() {
         page.goto(&format!("{}/logs", home.url())).await;
         deploy_one(&mut page, &home, folder.path()).await;
         deploy_several(&mut page, &home, folder.path()).await;
+        reload_during_upload(&mut page, &home, folder.path()).await;
         replace_in_translation(&mut page, &home, folder.path()).await;
         assert_no_complaints(&mut page, &[]).await;
     });
@@ -235,6 +236,34 @@ async fn deploy_several(page: &mut Page, home: &Home, folder: &Path) {
     assert!(!advice.contains("shop:catalog"), "{advice}");
     Gallery::new().take(page, "drop-deployed").await;
     page.click(CLOSE).await;
+}
+
+/// Holds back the next upload until `sendUpload()` is called.
+const HOLD_UPLOAD: &str = "(send => {
+    XMLHttpRequest.prototype.send = function (body) {
+        XMLHttpRequest.prototype.send = send;
+        window.sendUpload = () => send.call(this, body);
+    };
+})(XMLHttpRequest.prototype.send)";
+
+/// The browser asks while a deployment runs, and no longer afterwards.
+async fn reload_during_upload(page: &mut Page, home: &Home, folder: &Path) {
+    let files = [write(folder, "ad.wasm", &read_component("ad"))];
+    page.evaluate(HOLD_UPLOAD).await;
+    drop_files(page, "h1", &files).await;
+    wait_for_name(page, "ad").await;
+    page.click(DEPLOY).await;
+    page.wait_until("the upload", "!!window.sendUpload").await;
+
+    page.evaluate("location.reload()").await;
+    assert_eq!(page.take_console_errors().await, ["dialog: beforeunload"]);
+    page.evaluate("sendUpload()").await;
+    page.wait_for(&format!("{CLOSE}:focus")).await;
+    assert!(page.text("[data-deployed]").await.contains("ad is running"));
+
+    page.goto(&format!("{}/handlers/my-app", home.url())).await;
+    page.wait_for("[data-drop='my-app']").await;
+    assert_no_complaints(page, &[]).await;
 }
 
 /// Drops a file on the card of a handler, and then one with missing imports on the open dialog, in a translated page.

@@ -1,6 +1,6 @@
 //! The page of a handler follows the node, and its questions name all that they affect.
 
-use cleave_chromium::Chromium;
+use cleave_chromium::{Chromium, Page};
 use cleave_protocol::api::endpoints;
 
 use super::resilience::run_off_thread;
@@ -8,6 +8,15 @@ use super::{run_scenario, screenshots_dir};
 use crate::support::{Home, Req, adding, plug};
 
 const STATE_IS_STOPPED: &str = "document.querySelector('.facts .state')?.innerText === 'stopped'";
+
+/// It is the node that notices a change, so nothing can come between its check and the action.
+async fn assert_refused_once(page: &mut Page) {
+    let complaints = page.take_console_errors().await;
+    assert!(
+        matches!(&complaints[..], [one] if one.contains(" 412 ")),
+        "{complaints:?}"
+    );
+}
 
 #[test]
 #[ignore = "needs browser"]
@@ -39,6 +48,13 @@ fn page_asks_again_for_a_new_canary_and_notices_a_deletion() {
         let names_canary = "document.querySelector('.confirm')?.innerText.includes('Its canary')";
         page.wait_until("the second question", names_canary).await;
         assert!(!run_off_thread(|| home.wait_serving("sum")).stopped);
+        assert_refused_once(&mut page).await;
+
+        // The second half of a double click answers no question.
+        page.evaluate(
+            "document.querySelector('[data-action=stop-really]').dispatchEvent(new MouseEvent('click', { bubbles: true, detail: 2 }))",
+        )
+        .await;
         page.click("[data-action='stop-really']").await;
         page.wait_until("the stop", STATE_IS_STOPPED).await;
 
@@ -76,7 +92,10 @@ fn page_asks_again_for_a_new_canary_and_notices_a_deletion() {
         let mut complaints = page.take_console_errors().await;
         // A poll can reach the node between the deletion and the moment at which the page learns of it.
         complaints.retain(|complaint| !complaint.contains(" 404 "));
-        assert_eq!(complaints, [""; 0]);
+        assert!(
+            matches!(&complaints[..], [one] if one.contains(" 412 ")),
+            "{complaints:?}"
+        );
 
         page.click("[data-action='deploy-parts']").await;
         page.wait_for("[aria-label='Parts'] a[data-handler='shop-prices']")

@@ -1,12 +1,21 @@
 //! Button that asks for confirmation in place, for actions that cannot be undone.
 //!
 //! The question gets the focus on its harmless answer. Escape cancels. A question carries its subject, and the action
-//! gets only that. So it cannot affect what has come or was chosen while the question was open.
+//! gets only that. So it cannot affect what has come or was chosen while the question was open. If the node can replace
+//! the subject, the node checks it: see [`conditional`].
 
-use leptos::html;
+use cleave_protocol::api::endpoint::Endpoint;
 use leptos::prelude::*;
+use leptos::task::spawn_local;
+use leptos::{ev, html};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::prose;
+use crate::app::api;
+
+/// Status of a request whose subject has changed.
+const PRECONDITION_FAILED: u16 = 412;
 
 /// Question of a button about a subject `T`, with its error.
 pub struct Question<T> {
@@ -57,13 +66,77 @@ pub fn button_about<T: Clone + Send + Sync + 'static>(
     prepare: impl Fn(Question<T>) + Send + Sync + 'static,
     act: impl Fn(T, RwSignal<Option<String>>) + Clone + Send + Sync + 'static,
 ) -> AnyView {
+    show(label, action, prepare, move |subject, question: Question<T>| {
+        act(subject, question.error)
+    })
+}
+
+/// What the node says about the subject of a [`conditional`] button.
+pub struct Proposal<B> {
+    /// Text of the question.
+    pub text: String,
+    /// The `etag` of the subject, read before anything that the text says about it.
+    pub etag: String,
+    pub body: B,
+}
+
+/// Returns a button whose request the node refuses if the subject has changed since the question. It then asks again.
+///
+/// `propose` and `on_success` can run after the page was closed.
+pub fn conditional<B, R, Proposing>(
+    label: &'static str,
+    action: &'static str,
+    endpoint: Endpoint<(), B, R>,
+    propose: impl Fn() -> Proposing + Clone + Send + Sync + 'static,
+    on_success: impl Fn(R) + Clone + Send + Sync + 'static,
+) -> AnyView
+where
+    B: Serialize + Clone + Send + Sync + 'static,
+    R: DeserializeOwned + Clone + 'static,
+    Proposing: Future<Output = Result<Proposal<B>, String>> + 'static,
+{
+    let ask = move |question: Question<(String, B)>, preface: &'static str| {
+        let proposing = propose();
+        spawn_local(async move {
+            match proposing.await {
+                Ok(Proposal { text, etag, body }) => question.ask(format!("{preface}{text}"), (etag, body)),
+                Err(reason) => question.fail(format!("{preface}{reason}")),
+            }
+        });
+    };
+
+    let ask_again = ask.clone();
+    let answer = move |(etag, body): (String, B), question: Question<(String, B)>| {
+        let (endpoint, ask_again, on_success) = (endpoint.clone(), ask_again.clone(), on_success.clone());
+        spawn_local(async move {
+            match api::send_if(&endpoint, &body, Some(&etag)).await {
+                Ok(response) => on_success(response),
+                Err(problem) if problem.status == PRECONDITION_FAILED => {
+                    ask_again(question, "Nothing was done, because it has changed meanwhile. ");
+                }
+                Err(problem) => question.fail(problem.detail),
+            }
+        });
+    };
+    show(label, action, move |question| ask(question, ""), answer)
+}
+
+fn show<T: Clone + Send + Sync + 'static>(
+    label: &'static str,
+    action: &'static str,
+    prepare: impl Fn(Question<T>) + Send + Sync + 'static,
+    act: impl Fn(T, Question<T>) + Clone + Send + Sync + 'static,
+) -> AnyView {
     let question = Question {
         asked: RwSignal::new(None),
         error: RwSignal::new(None),
     };
     let has_asked = StoredValue::new(false);
     let prepare = StoredValue::new(prepare);
-    let press = move |_| {
+    let press = move |event: ev::MouseEvent| {
+        if is_repeated(&event) {
+            return;
+        }
         has_asked.set_value(true);
         question.error.set(None);
         prepare.with_value(|prepare| prepare(question));
@@ -79,12 +152,23 @@ pub fn button_about<T: Clone + Send + Sync + 'static>(
             }
             Some((warning, subject)) => {
                 let harmless = focused_when_shown();
+                let agree = move |event: ev::MouseEvent| {
+                    if !is_repeated(&event) {
+                        cancel();
+                        act(subject.clone(), question);
+                    }
+                };
+                let decline = move |event: ev::MouseEvent| {
+                    if !is_repeated(&event) {
+                        cancel();
+                    }
+                };
                 view! {
                     <span class="confirm" role="group" aria-label=warning.clone()
                         on:keydown=move |event| if event.key() == "Escape" { cancel() }>
                         <span class="small soft">{prose::with_code(&warning)}</span>
-                        <button class="btn small danger" type="button" data-action=format!("{action}-really") on:click=move |_| { cancel(); act(subject.clone(), question.error) }>{label}</button>
-                        <button class="btn small" type="button" node_ref=harmless on:click=move |_| cancel()>"Cancel"</button>
+                        <button class="btn small danger" type="button" data-action=format!("{action}-really") on:click=agree>{label}</button>
+                        <button class="btn small" type="button" node_ref=harmless on:click=decline>"Cancel"</button>
                     </span>
                 }
                 .into_any()
@@ -92,6 +176,11 @@ pub fn button_about<T: Clone + Send + Sync + 'static>(
         }
     };
     view! { {shown}{prose::alert(question.error)} }.into_any()
+}
+
+/// Returns true for the second half of a double click. It hits whatever has replaced the button under the pointer.
+fn is_repeated(event: &ev::MouseEvent) -> bool {
+    event.detail() > 1
 }
 
 /// Returns a reference to a button that gets the focus when it is shown, because it replaces the focused one.

@@ -8,8 +8,7 @@ use cleave_protocol::api::canaries::{Canary, CanarySettings, CanaryShare};
 use super::extract::{EmptyBody, JsonBody, PathParam, QueryParams, WasmBody};
 use super::handlers::{find_handler, handler_not_found};
 use super::{AppState, JsonResult, single_page};
-use crate::ApiError;
-use crate::CanaryCommand;
+use crate::{ApiError, CanaryCommand, Precondition};
 
 pub(super) async fn list(app: AppState) -> Json<Page<Canary>> {
     single_page(app.home.canaries())
@@ -27,41 +26,57 @@ pub(super) async fn start(
 ) -> JsonResult<Canary> {
     check_share(settings.share)?;
     settings.rule().map_err(ApiError::invalid)?;
-    run(app, name, CanaryCommand::Start(file, settings)).await
+    run(
+        app,
+        name,
+        CanaryCommand::Start(file, settings),
+        Precondition::default(),
+    )
+    .await
 }
 
 pub(super) async fn set_share(
     app: AppState,
     PathParam(name): PathParam<HandlerName>,
+    precondition: Precondition,
     JsonBody(CanaryShare { share }): JsonBody<CanaryShare>,
 ) -> JsonResult<Canary> {
     check_share(share)?;
-    run(app, name, CanaryCommand::SetShare(share)).await
+    run(app, name, CanaryCommand::SetShare(share), precondition).await
 }
 
 pub(super) async fn promote(
     app: AppState,
     PathParam(name): PathParam<HandlerName>,
+    precondition: Precondition,
     _: JsonBody<EmptyBody>,
 ) -> JsonResult<Canary> {
-    run(app, name, CanaryCommand::Promote).await
+    run(app, name, CanaryCommand::Promote, precondition).await
 }
 
 pub(super) async fn roll_back(
     app: AppState,
     PathParam(name): PathParam<HandlerName>,
+    precondition: Precondition,
     _: JsonBody<EmptyBody>,
 ) -> JsonResult<Canary> {
-    run(app, name, CanaryCommand::RollBack).await
+    run(app, name, CanaryCommand::RollBack, precondition).await
 }
 
-async fn run(app: AppState, name: HandlerName, command: CanaryCommand) -> JsonResult<Canary> {
+async fn run(
+    app: AppState,
+    name: HandlerName,
+    command: CanaryCommand,
+    precondition: Precondition,
+) -> JsonResult<Canary> {
     if let CanaryCommand::Start(..) = command {
         find_handler(&app, &name)?;
     } else {
         find(&app, &name)?;
     }
-    app.home.control_canary(name.clone(), command).await?;
+    app.home
+        .control_canary(name.clone(), command, precondition)
+        .await?;
     find(&app, &name).map(Json)
 }
 

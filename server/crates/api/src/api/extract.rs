@@ -11,8 +11,10 @@ use cleave_common::text;
 use cleave_ingress::body;
 use cleave_protocol::QueueName;
 use cleave_protocol::api::endpoint::Route;
+use cleave_protocol::api::endpoints;
 use cleave_protocol::api::queues::MessageSelector;
 use http::Uri;
+use http::header::IF_MATCH;
 use http::request::Parts;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -21,8 +23,8 @@ use serde_path_to_error::Segment;
 use tokio::time::{Duration, Instant};
 
 use super::AppState;
-use crate::ApiError;
 use crate::request_guard::{APPLICATION_JSON, APPLICATION_WASM};
+use crate::{ApiError, Precondition};
 
 /// Maximum size of a JSON body in bytes. Arguments have at most 16 MiB in the wire encoding, which is shorter than
 /// JSON.
@@ -90,6 +92,14 @@ impl FromRequestParts<AppState> for QueueItemParam {
             .parse()
             .map_err(|_| ApiError::invalid(format!("`{id}` is not an id; write a number")))?;
         Ok(Self { queue, id })
+    }
+}
+
+impl FromRequestParts<AppState> for Precondition {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, ApiError> {
+        Ok(Self::of(&parts.headers))
     }
 }
 
@@ -165,8 +175,8 @@ impl FromRequest<AppState> for SelectionBody {
     }
 }
 
-/// Refuses a change with a query or a body that its endpoint would ignore. The sender may rely on it to limit the change.
-/// If an endpoint has a query, its type refuses unknown parameters.
+/// Refuses a change with a query, a body or a condition that its endpoint would ignore. The sender may rely on it to limit
+/// the change. If an endpoint has a query, its type refuses unknown parameters.
 pub(super) async fn refuse_unused(route: Route, mut request: Request) -> Result<Request, ApiError> {
     let Route { method, path, .. } = route;
     if method != "GET" && !route.has_query {
@@ -177,6 +187,13 @@ pub(super) async fn refuse_unused(route: Route, mut request: Request) -> Result<
                 name.escape_debug()
             )));
         }
+    }
+
+    let has_condition = request.headers().contains_key(IF_MATCH);
+    if method != "GET" && has_condition && !endpoints::conditional_routes().contains(&route) {
+        return Err(ApiError::invalid(format!(
+            "`{method} {path}` cannot check `If-Match`; send the request without that header"
+        )));
     }
 
     if method == "DELETE" {

@@ -11,7 +11,7 @@ use http::StatusCode;
 use super::extract::{EmptyBody, JsonBody, PathParam, QueryParams, WasmBody};
 use super::wasm_form::WasmFormBody;
 use super::{AppState, JsonResult, single_page};
-use crate::{ApiError, Context, Deployment, HandlerFile};
+use crate::{ApiError, Context, Deployment, HandlerFile, Precondition};
 
 pub(super) async fn list(app: AppState) -> Json<Page<Handler>> {
     single_page(app.home.handlers())
@@ -110,8 +110,9 @@ pub(super) async fn deploy_parts(
 pub(super) async fn delete(
     app: AppState,
     PathParam(name): PathParam<HandlerName>,
+    precondition: Precondition,
 ) -> Result<StatusCode, ApiError> {
-    if app.home.delete_handler(name.clone()).await? {
+    if app.home.delete_handler(name.clone(), precondition).await? {
         Ok(StatusCode::NO_CONTENT)
     } else {
         Err(handler_not_found(&app, &name))
@@ -122,9 +123,14 @@ pub(super) async fn control(
     action: HandlerAction,
     app: AppState,
     PathParam(name): PathParam<HandlerName>,
+    precondition: Precondition,
     _: JsonBody<EmptyBody>,
 ) -> Result<StatusCode, ApiError> {
-    match app.home.control_handler(name.clone(), action).await? {
+    match app
+        .home
+        .control_handler(name.clone(), action, precondition)
+        .await?
+    {
         true => Ok(StatusCode::NO_CONTENT),
         false if app.home.handler(&name).is_none() => Err(handler_not_found(&app, &name)),
         false => Err(ApiError::invalid(format!(

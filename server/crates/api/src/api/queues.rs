@@ -11,14 +11,13 @@ pub(super) mod work;
 
 use axum::Json;
 use cleave_protocol::api::Page;
-use cleave_protocol::api::queues::{MessageCount, Paused, Queue, QueueDetail, ReplayRequest};
+use cleave_protocol::api::queues::{MessageCount, Paused, Queue, QueueDetail, ReplayRequest, Subscriber};
 use cleave_protocol::{QueueName, did_you_mean};
 use cleave_queue_engines::ReplayFrom;
 
 use super::extract::{JsonBody, PathParam};
 use super::{AppState, JsonResult, single_page};
-use crate::ApiError;
-use crate::Context;
+use crate::{ApiError, Context, Precondition};
 
 pub(super) async fn list(app: AppState) -> JsonResult<Page<Queue>> {
     Ok(single_page(app.queues.list().await?))
@@ -53,9 +52,16 @@ pub(super) async fn pause(
 pub(super) async fn replay(
     app: AppState,
     PathParam(queue): PathParam<QueueName>,
+    precondition: Precondition,
     JsonBody(request): JsonBody<ReplayRequest>,
 ) -> JsonResult<MessageCount> {
     require_queue(&app, &queue).await?;
+    if precondition.is_present() {
+        let current = find_subscriber(&app, &queue).await?;
+        let subject = format!("the subscription of `{queue}`");
+        precondition.check(subject, || current.map(|subscriber| subscriber.etag))?;
+    }
+
     let from = match request {
         ReplayRequest::Earliest => ReplayFrom::Earliest,
         ReplayRequest::Latest => ReplayFrom::Latest,
@@ -64,6 +70,10 @@ pub(super) async fn replay(
         }
         ReplayRequest::Offset(offset) => ReplayFrom::Offset(offset),
         ReplayRequest::TimeUnixMs(time) => ReplayFrom::Time(time),
+        ReplayRequest::SkipBefore(offset) => {
+            check_is_behind(&app, &queue, offset).await?;
+            ReplayFrom::SkipBefore(offset)
+        }
     };
     let messages = app.queues.replay(&queue, from).await?.ok_or_else(|| {
         ApiError::invalid(format!(
@@ -71,6 +81,23 @@ pub(super) async fn replay(
         ))
     })?;
     Ok(Json(MessageCount { messages }))
+}
+
+async fn find_subscriber(context: &Context, queue: &QueueName) -> Result<Option<Subscriber>, ApiError> {
+    let topics = context.queues.topics().await?;
+    let mut subscribers = topics.into_iter().flat_map(|topic| topic.queues);
+    Ok(subscribers.find(|subscriber| subscriber.queue == *queue))
+}
+
+/// Tells the sender that a skip comes too late. If the queue passes the offset after this, its engine leaves it there.
+async fn check_is_behind(context: &Context, queue: &QueueName, offset: i64) -> Result<(), ApiError> {
+    let subscriber = find_subscriber(context, queue).await?;
+    if subscriber.is_some_and(|subscriber| subscriber.cursor >= offset.saturating_sub(1)) {
+        return Err(ApiError::precondition_failed(format!(
+            "`{queue}` has already received the messages before the offset {offset}, so none was skipped"
+        )));
+    }
+    Ok(())
 }
 
 async fn require_queue(context: &Context, name: &QueueName) -> Result<(), ApiError> {

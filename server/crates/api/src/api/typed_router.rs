@@ -28,9 +28,9 @@ use super::extract::{
 use super::placement::PlacementRequest;
 use super::queues::send::Messages;
 use super::wasm_form::WasmFormBody;
-use crate::ApiError;
 use crate::access_guard::Visitor;
 use crate::state::AppState;
+use crate::{ApiError, Precondition};
 
 /// The function of an endpoint. All have one type, because axum generates kilobytes of code for each.
 type Function = Arc<dyn Fn(AppState, Request) -> BoxFuture<'static, Response> + Send + Sync>;
@@ -94,6 +94,7 @@ impl<Q, B, T> Reads<Q, B> for Path<T> {}
 impl<Q, B, T> Reads<Q, B> for PathParam<T> {}
 impl<Q, B> Reads<Q, B> for FunctionParam {}
 impl<Q, B> Reads<Q, B> for Extension<Visitor> {}
+impl<Q, B> Reads<Q, B> for Precondition {}
 impl<Q, B> Reads<Q, B> for QueueItemParam {}
 impl<Q, B> Reads<Q, B> for QueryParams<Q> {}
 impl<B> Reads<(HeatmapQuery, TraceQuery), B> for RawQuery {}

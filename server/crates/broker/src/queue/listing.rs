@@ -283,6 +283,7 @@ impl Queues {
                 queue: queue.clone(),
                 cursor: 0,
                 lag: 0,
+                etag: name.to_string(),
             })
         });
         Topic {
@@ -485,6 +486,7 @@ fn to_api_topic(topic: TopicStatus) -> Topic {
         queue: queue.clone(),
         cursor: *cursor,
         lag: to_lag(&topic, *cursor),
+        etag: topic.name.to_string(),
     });
     Topic {
         queues: subscribers.collect(),

@@ -8,6 +8,7 @@ mod admission;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use cleave_api::{ApiError, Precondition};
 use cleave_call::rejection::Rejection;
 use cleave_protocol::api::canaries::{Canary, CanaryState, RollbackRule, VersionStats, percent};
 use cleave_protocol::api::event_log::EventKind;
@@ -81,6 +82,10 @@ impl Release {
         f64::from(self.route.share_ppm) / f64::from(ALL_PPM)
     }
 
+    fn etag(&self) -> String {
+        format!("{:x}", self.route.id)
+    }
+
     fn is_promoting(&self) -> bool {
         self.candidate
             .as_ref()
@@ -107,6 +112,7 @@ impl Release {
             stable,
             canary,
             notes: self.notes.iter().cloned().chain(stalled).collect(),
+            etag: self.etag(),
         }
     }
 }
@@ -176,8 +182,13 @@ impl Handlers {
     }
 
     /// Sets the share of a running canary.
-    pub(crate) fn set_canary_share(&self, name: &HandlerName, share: f64) -> Result<(), Rejection> {
-        self.change_canary(name, |release| {
+    pub(crate) fn set_canary_share(
+        &self,
+        name: &HandlerName,
+        share: f64,
+        precondition: &Precondition,
+    ) -> Result<(), ApiError> {
+        self.change_canary(name, precondition, |release| {
             // No share above 0 becomes 0.
             let ppm = (share * f64::from(ALL_PPM)).round() as u32;
             release.route.share_ppm = ppm.max(u32::from(share > 0.0));
@@ -194,14 +205,25 @@ impl Handlers {
     }
 
     /// Ends a running canary without a promotion.
-    pub(crate) fn roll_back_canary(&self, name: &HandlerName, reason: String) -> Result<(), Rejection> {
+    pub(crate) fn roll_back_canary(
+        &self,
+        name: &HandlerName,
+        reason: String,
+        precondition: &Precondition,
+    ) -> Result<(), ApiError> {
         self.record_own_canaries();
-        self.change_canary(name, |release| self.end_canary(release, Some(reason)))
+        self.change_canary(name, precondition, |release| {
+            self.end_canary(release, Some(reason))
+        })
     }
 
     /// Returns the file of a running canary. Nothing rolls it back until the guard is dropped.
-    pub(crate) fn begin_promotion(&self, name: &HandlerName) -> Result<(Bytes, Promotion<'_>), Rejection> {
-        let file = self.change_canary(name, |release| {
+    pub(crate) fn begin_promotion(
+        &self,
+        name: &HandlerName,
+        precondition: &Precondition,
+    ) -> Result<(Bytes, Promotion<'_>), ApiError> {
+        let file = self.change_canary(name, precondition, |release| {
             let candidate = release.candidate.as_mut().expect("the canary runs");
             candidate.is_promoting = true;
             candidate.file.clone()
@@ -219,13 +241,18 @@ impl Handlers {
     fn change_canary<T>(
         &self,
         name: &HandlerName,
+        precondition: &Precondition,
         change: impl FnOnce(&mut Release) -> T,
-    ) -> Result<T, Rejection> {
+    ) -> Result<T, ApiError> {
         let mut canaries = self.canaries.lock();
+        precondition.check(format_args!("the canary of `{name}`"), || {
+            canaries.get(name).map(Release::etag)
+        })?;
+
         let reason = match canaries.get_mut(name) {
             Some(release) if release.is_promoting() => {
                 let reason = format!("the canary of `{name}` is being promoted");
-                return Err(Rejection::new(reason, "wait until that has ended"));
+                return Err(Rejection::new(reason, "wait until that has ended").into());
             }
             Some(release) if release.candidate.is_some() => return Ok(change(release)),
             Some(Release {
@@ -234,7 +261,7 @@ impl Handlers {
             Some(_) => format!("the canary of `{name}` was promoted"),
             None => format!("`{name}` has no canary"),
         };
-        Err(Rejection::new(reason, "start one with `cleave canary start`"))
+        Err(Rejection::new(reason, "start one with `cleave canary start`").into())
     }
 
     /// Ends the canaries that no longer fit the handlers, and forgets those of removed handlers.

@@ -88,6 +88,11 @@ impl Handlers {
         uploaded
     }
 
+    /// Returns a text that changes whenever a handler's file does, even before that is loaded.
+    pub(crate) fn file_stamp(&self, name: &HandlerName) -> String {
+        format!("{:?}", FileIdentity::read(&self.listed_path(name)))
+    }
+
     /// Waits until no deployment is between its first file and its activation, and keeps the next one from that step.
     pub(crate) async fn between_deployments(&self) -> MutexGuard<'_, ()> {
         self.committing.lock().await

@@ -1,6 +1,7 @@
 //! Home's state for the HTTP API, collected for each request, and the changes that the API asks for.
 
 mod canaries;
+mod control;
 mod deploy;
 
 use std::path::PathBuf;
@@ -9,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cleave_api::ApiError;
-use cleave_api::{CanaryCommand, DeployError, Deployment, FaultFilter, HomeApi};
+use cleave_api::{CanaryCommand, DeployError, Deployment, FaultFilter, HomeApi, Precondition};
 use cleave_call::rejection::Rejection;
 use cleave_common::error_chain;
 use cleave_grpc::public::PublicApi;
@@ -20,7 +21,7 @@ use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::canaries::{Canary, CanaryState};
 use cleave_protocol::api::dependents::Dependents;
 use cleave_protocol::api::edges::Delivery;
-use cleave_protocol::api::event_log::{EventKind, EventLogQuery, LifecycleEvent};
+use cleave_protocol::api::event_log::{EventLogQuery, LifecycleEvent};
 use cleave_protocol::api::faults::HandlerFault;
 use cleave_protocol::api::handlers::{Handler, HandlerAction, HandlerDetail, HandlerState, Lab};
 use cleave_protocol::api::nodes::{Node, UsageHistory};
@@ -81,50 +82,6 @@ impl Home {
     async fn remove_lab(&self, name: &str) -> Result<(), Rejection> {
         let participants = Vec::from_iter(labs::participants(name));
         self.remove_lab_files(participants).await
-    }
-
-    /// Replaces the instances of a handler on every node, and the processes of its child nodes. Returns false if it
-    /// serves nowhere.
-    fn restart(&self, name: &HandlerName) -> Result<bool, Rejection> {
-        let status = self.placement.status();
-        let Some(place) = status.handlers.get(name).filter(|place| !place.nodes.is_empty()) else {
-            return Ok(false);
-        };
-        for node in &place.nodes {
-            let outcome = if *node == NodeName::home() {
-                self.redeploy(name)
-            } else {
-                self.placement.drain(node).map(drop).map_err(Into::into)
-            };
-            outcome.map_err(|error| {
-                Rejection::new(error.to_string(), "try again after the current placement change")
-            })?;
-        }
-        let text = "restarted by a user";
-        self.nodes
-            .event_log
-            .record_handler(name, EventKind::HandlerServes, text);
-        Ok(true)
-    }
-
-    /// Stops or starts a handler, and waits for the new routes. Returns false if it has no version that could serve.
-    async fn set_stopped(&self, name: &HandlerName, is_stopped: bool) -> Result<bool, Rejection> {
-        if !self.handlers.set_stopped(name, is_stopped) {
-            return Ok(false);
-        }
-
-        let mut routed = self.placement.routed();
-        let has_it = |routed: &Inventory| routed.handlers.iter().any(|handler| handler.name == *name);
-        let changed = routed.wait_for(|routed| has_it(routed) != is_stopped);
-        let waited = tokio::time::timeout(DEPLOY_TIMEOUT, changed).await;
-        waited.map(|_| true).map_err(|_| not_ready())
-    }
-
-    /// Replaces the instances of a handler on the home node. Active calls finish in the old ones.
-    fn redeploy(&self, name: &HandlerName) -> anyhow::Result<()> {
-        let is_deployed = self.local_node.runtime.redeploy(name)?;
-        anyhow::ensure!(is_deployed, "`{name}` is being moved");
-        Ok(())
     }
 }
 
@@ -243,10 +200,9 @@ impl HomeState for Home {
 
 impl HomeApi for Home {
     fn handler(&self, name: &HandlerName) -> Option<HandlerDetail> {
-        let handler = self
-            .handlers()
-            .into_iter()
-            .find(|handler| handler.name == *name)?;
+        let all = self.handlers();
+        let etag = self.etag(name, &all)?;
+        let handler = all.into_iter().find(|handler| handler.name == *name)?;
         let (wit, interfaces) = self
             .handlers
             .version(name)
@@ -256,6 +212,7 @@ impl HomeApi for Home {
             handler: self.with_next_steps(handler),
             wit,
             interfaces,
+            etag,
         })
     }
 
@@ -343,8 +300,9 @@ impl HomeApi for Home {
         &self,
         name: HandlerName,
         command: CanaryCommand,
-    ) -> BoxFuture<'_, Result<(), Rejection>> {
-        self.run_canary_command(name, command).boxed()
+        precondition: Precondition,
+    ) -> BoxFuture<'_, Result<(), ApiError>> {
+        self.run_canary_command(name, command, precondition).boxed()
     }
 
     fn handler_file(&self, name: HandlerName) -> BoxFuture<'_, Result<Vec<u8>, Rejection>> {
@@ -356,33 +314,21 @@ impl HomeApi for Home {
         .boxed()
     }
 
-    fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, Result<bool, Rejection>> {
-        let path = self.handlers.listed_path(&name);
-        async move {
-            self.handlers.check_is_no_part(&name, "remove")?;
-            if let Some(waiting) = self.handlers.waiting_file(&name) {
-                let reason = format!("`{}` would become the handler `{name}`", waiting.display());
-                return Err(Rejection::new(reason, "remove or rename that file first"));
-            }
-
-            self.remove_files(&[path]).await
-        }
-        .boxed()
+    fn delete_handler(
+        &self,
+        name: HandlerName,
+        precondition: Precondition,
+    ) -> BoxFuture<'_, Result<bool, ApiError>> {
+        self.delete_if(name, precondition).boxed()
     }
 
     fn control_handler(
         &self,
         name: HandlerName,
         action: HandlerAction,
-    ) -> BoxFuture<'_, Result<bool, Rejection>> {
-        async move {
-            match action {
-                HandlerAction::Restart => self.restart(&name),
-                HandlerAction::Stop => self.set_stopped(&name, true).await,
-                HandlerAction::Start => self.set_stopped(&name, false).await,
-            }
-        }
-        .boxed()
+        precondition: Precondition,
+    ) -> BoxFuture<'_, Result<bool, ApiError>> {
+        self.control_if(name, action, precondition).boxed()
     }
 
     fn set_delivery(&self, edge: &EdgePattern, delivery: Delivery) -> Result<(), Rejection> {

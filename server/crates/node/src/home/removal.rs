@@ -15,6 +15,7 @@ use cleave_placement::Inventory;
 use cleave_protocol::api::faults::HandlerFault;
 use cleave_protocol::{HandlerName, QueueName};
 use cleave_queue_engines::Selection;
+use tokio::sync::MutexGuard;
 
 use super::Home;
 use crate::demo::{labs, unchanged_handlers};
@@ -27,12 +28,16 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 impl Home {
     /// Deletes files of the handlers folder in one step, and waits until nothing is left of their handlers. Returns false
     /// if none of them exists.
-    pub(super) async fn remove_files(&self, paths: &[PathBuf]) -> Result<bool, Rejection> {
-        let deleted = {
-            // Otherwise the watcher of the folder would change the routes for each file.
-            let _idle = self.handlers.between_deployments().await;
-            self.delete_files(paths)
-        };
+    ///
+    /// `idle` is the guard of `between_deployments`. Without it, the watcher of the folder would change the routes for
+    /// each file.
+    pub(super) async fn remove_files(
+        &self,
+        idle: MutexGuard<'_, ()>,
+        paths: &[PathBuf],
+    ) -> Result<bool, Rejection> {
+        let deleted = self.delete_files(paths);
+        drop(idle);
         self.handlers.notify_switched();
         let has_deleted = deleted?;
 
@@ -50,7 +55,8 @@ impl Home {
         let files = tokio::task::spawn_blocking(move || unchanged_handlers(&data, &names))
             .await
             .map_err(|error| Rejection::new(error.to_string(), "then try again"))?;
-        self.remove_files(&files).await.map(drop)
+        let idle = self.handlers.between_deployments().await;
+        self.remove_files(idle, &files).await.map(drop)
     }
 
     fn delete_files(&self, paths: &[PathBuf]) -> Result<bool, Rejection> {

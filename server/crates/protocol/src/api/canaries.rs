@@ -32,6 +32,9 @@ pub struct Canary {
     pub canary: VersionStats,
     /// Facts that the numbers do not show, such as nodes that run only the stable version.
     pub notes: Vec<String>,
+    /// Value for `If-Match`. Each start of a canary has its own.
+    #[serde(default)]
+    pub etag: String,
 }
 
 /// State of a canary.

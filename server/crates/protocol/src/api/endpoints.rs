@@ -372,6 +372,20 @@ endpoints! {
     AUDIT: GET "/audit", Admin, query access::AuditQuery => Page<access::AuditEntry>;
 }
 
+/// Returns the changes that take `If-Match` with the `etag` of their subject. All others refuse that header.
+pub fn conditional_routes() -> [Route; 8] {
+    [
+        DELETE_HANDLER.route,
+        RESTART_HANDLER.route,
+        STOP_HANDLER.route,
+        START_HANDLER.route,
+        SET_CANARY_SHARE.route,
+        PROMOTE_CANARY.route,
+        ROLL_BACK_CANARY.route,
+        REPLAY_QUEUE.route,
+    ]
+}
+
 /// Returns the endpoint that calls a function. It has no encoded slash, which some proxies reject.
 pub fn call(interface: &str, function: &str) -> Endpoint<(), calls::CallRequest, calls::CallReply> {
     match interface.split_once('/') {

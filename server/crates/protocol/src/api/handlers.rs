@@ -424,6 +424,9 @@ pub struct HandlerDetail {
     /// The same interfaces in structured form.
     #[serde(default)]
     pub interfaces: Vec<Interface>,
+    /// Value for `If-Match`. It changes with the file, the version, the canary, and whatever leads to the handler.
+    #[serde(default)]
+    pub etag: String,
 }
 
 /// A protocol whose participants `cleave demo` can deploy as handlers.

@@ -71,6 +71,14 @@ impl Row {
         });
         let mut parameters: Vec<Value> = in_path.collect();
         parameters.extend((self.query)(generator));
+        if endpoints::conditional_routes().contains(&self.route) {
+            parameters.push(json!({
+                "name": "If-Match",
+                "in": "header",
+                "description": "The `etag` of the subject. If that has another one, the status is 412 and nothing changes.",
+                "schema": { "type": "string" },
+            }));
+        }
         // These take the filters of the list of traces, but have no pages.
         if matches!(self.name, "HEATMAP" | "FACETS") {
             parameters.retain(|parameter| parameter["name"] != "limit" && parameter["name"] != "before");

@@ -445,6 +445,8 @@ pub enum ReplayRequest {
     Offset(i64),
     /// From the first message that was published at or after this time.
     TimeUnixMs(i64),
+    /// Skips the messages before this offset, and repeats none. It is refused if the queue has received all of them.
+    SkipBefore(i64),
 }
 
 /// A topic in `GET topics`.
@@ -482,6 +484,9 @@ pub struct Subscriber {
     pub cursor: i64,
     /// Number of messages that it has not received yet.
     pub lag: u64,
+    /// Value for `If-Match` in a replay. It changes when the queue subscribes to another topic.
+    #[serde(default)]
+    pub etag: String,
 }
 
 /// `POST queues/{name}/consumers`: processes messages until the client closes the connection. The response is one

@@ -217,6 +217,7 @@ async fn replay_delivers_messages_again(context: &Context) -> CaseResult {
         (ReplayFrom::Time(oldest_ms), 0),
         (ReplayFrom::Time(oldest_ms + 3_600_000), 3),
         (ReplayFrom::Latest, 3),
+        (ReplayFrom::SkipBefore(offsets[1]), 3),
     ] {
         let bodies = &all[first..];
         ensure_eq!(

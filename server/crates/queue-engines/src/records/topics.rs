@@ -297,7 +297,7 @@ impl Topics {
         let position = match from {
             ReplayFrom::Earliest => first,
             ReplayFrom::Latest => end,
-            ReplayFrom::Offset(offset) => u64::try_from(offset).unwrap_or(0),
+            ReplayFrom::Offset(offset) | ReplayFrom::SkipBefore(offset) => u64::try_from(offset).unwrap_or(0),
             ReplayFrom::Time(time_ms) => self.first_since(topic, state, time_ms).await?,
         };
         Ok(position.clamp(first.min(end), end))
@@ -342,18 +342,25 @@ impl Topics {
         };
         let current = self.queues.index.queue(name, |queue| queue.cursor.clone());
         let state = self.state(topic).await?;
-        let first = self.first_from(topic, &state, from).await?;
+        let mut first = self.first_from(topic, &state, from).await?;
+        let is_skip = matches!(from, ReplayFrom::SkipBefore(_));
+        if let Some(current) = current.as_ref().filter(|_| is_skip) {
+            first = first.max(current.value.offset.unsigned_abs() + 1);
+        }
+
         let cursor = Cursor {
             topic: subscription.topic.clone(),
             offset: to_offset(first - 1),
-            // The copies get new subjects, or they would be duplicates of the earlier ones.
-            epoch: current.as_ref().map_or(0, |cursor| cursor.value.epoch + 1),
+            // Repeated copies get new subjects, or they would be duplicates of the earlier ones. A skip repeats none.
+            epoch: current
+                .as_ref()
+                .map_or(0, |cursor| cursor.value.epoch + u32::from(!is_skip)),
             stored_ms: Some(self.stored_ms(topic, first - 1).await?),
             written_ms: 0,
         };
         let is_placed = self.move_cursor(name, current, &cursor).await?;
         topic.published.notify_waiters();
-        Ok(is_placed.then_some(state.last + 1 - first))
+        Ok(is_placed.then_some((state.last + 1).saturating_sub(first)))
     }
 
     fn subscription(&self, name: &QueueName) -> Option<(&Subscription, &Topic)> {

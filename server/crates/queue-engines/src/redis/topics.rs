@@ -62,6 +62,7 @@ impl Shared {
             ReplayFrom::Latest => ("latest", 0),
             ReplayFrom::Offset(offset) => ("offset", offset),
             ReplayFrom::Time(time_ms) => ("time", time_ms),
+            ReplayFrom::SkipBefore(offset) => ("skip", offset),
         };
         let call = self
             .topic_call(&script::SUBSCRIBE, topic)

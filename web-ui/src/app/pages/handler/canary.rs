@@ -10,8 +10,9 @@ use cleave_protocol::api::endpoints;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
+use crate::app::components::confirm::{self, Proposal};
+use crate::app::components::prose;
 use crate::app::components::table::{self, Column};
-use crate::app::components::{confirm, prose};
 use crate::app::live::{FetchState, LiveList, fetch_items_into, fetch_on_connect};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::{api, shell, while_shown};
@@ -161,43 +162,49 @@ fn part(count: u64, stats: &VersionStats) -> String {
 }
 
 fn controls(shown: Shown, name: &HandlerName) -> AnyView {
-    let end = |label, action, warning: &'static str, endpoint: Endpoint<(), (), Canary>| {
-        let ask = move |question: confirm::Question<Canary>| {
-            if let Some(canary) = shown.canary.get_untracked() {
-                question.ask(warning.to_owned(), canary);
-            }
-        };
-        confirm::button_about(label, action, ask, move |canary, error| {
-            spawn_local(end_canary(shown, canary, endpoint.clone(), error));
-        })
+    let end = |label, action, question: fn(&Canary) -> String, endpoint: Endpoint<(), (), Canary>| {
+        let name = name.clone();
+        confirm::conditional(
+            label,
+            action,
+            endpoint,
+            move || propose(name.clone(), question),
+            move |_| shown.all.fetch(),
+        )
     };
-    let promote = "Replaces the handler's file with the canary.";
-    let roll_back = "The stable version gets all calls, and the canary is discarded.";
     view! {
         <div class="buttons">
             {share_choice(shown, name)}
-            {end("Promote", "promote", promote, endpoints::PROMOTE_CANARY.at(name))}
-            {end("Roll back", "rollback", roll_back, endpoints::ROLL_BACK_CANARY.at(name))}
+            {end("Promote", "promote", promotion_question, endpoints::PROMOTE_CANARY.at(name))}
+            {end("Roll back", "rollback", rollback_question, endpoints::ROLL_BACK_CANARY.at(name))}
         </div>
     }
     .into_any()
 }
 
-/// Ends the canary that a question has named, but none that has replaced it since.
-async fn end_canary(
-    shown: Shown,
-    asked: Canary,
-    endpoint: Endpoint<(), (), Canary>,
-    error: RwSignal<Option<String>>,
-) {
-    let reason = match api::fetch(&endpoints::CANARY.at(&asked.handler)).await {
-        Ok(current) if current.started_unix_ms == asked.started_unix_ms => {
-            return api::submit(endpoint, (), error, move |_| shown.all.fetch());
-        }
-        Ok(_) => "Nothing was changed, because another canary has started since the question.".to_owned(),
-        Err(problem) => problem.detail,
-    };
-    let _ = error.try_set(Some(reason));
+async fn propose(name: HandlerName, question: fn(&Canary) -> String) -> Result<Proposal<()>, String> {
+    let canary = api::fetch(&endpoints::CANARY.at(&name))
+        .await
+        .map_err(api::problem_text)?;
+    Ok(Proposal {
+        text: question(&canary),
+        etag: canary.etag,
+        body: (),
+    })
+}
+
+fn promotion_question(Canary { stable, canary, .. }: &Canary) -> String {
+    format!(
+        "Version {} replaces the handler's file, version {}.",
+        canary.version, stable.version
+    )
+}
+
+fn rollback_question(Canary { stable, canary, .. }: &Canary) -> String {
+    format!(
+        "Version {} gets all calls, and version {} is discarded.",
+        stable.version, canary.version
+    )
 }
 
 /// Returns the list of shares. A button applies the choice, so that arrow keys do not move calls.
@@ -220,11 +227,15 @@ fn share_choice(shown: Shown, name: &HandlerName) -> AnyView {
     };
     let endpoint = endpoints::SET_CANARY_SHARE.at(name);
     let apply = move |_| {
-        if let Some(share) = chosen.get_untracked() {
-            api::submit(endpoint.clone(), CanaryShare { share }, error, move |_| {
-                shown.all.fetch()
-            });
-        }
+        let (Some(share), Some(canary)) = (chosen.get_untracked(), shown.canary.get_untracked()) else {
+            return;
+        };
+        let endpoint = endpoint.clone();
+        spawn_local(async move {
+            let changed = api::send_if(&endpoint, &CanaryShare { share }, Some(&canary.etag)).await;
+            let _ = error.try_set(changed.err().map(|problem| problem.detail));
+            shown.all.fetch();
+        });
     };
     view! {
         <select aria-label="Share of the canary" data-canary-share

@@ -4,12 +4,10 @@ use cleave_protocol::HandlerName;
 use cleave_protocol::api::dependents::Withdrawal;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::HandlerAction;
-use cleave_protocol::api::problem::Problem;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 
 use crate::app::api;
-use crate::app::components::confirm::{self, Question};
+use crate::app::components::confirm::{self, Proposal};
 use crate::app::components::prose;
 use crate::app::live::live;
 use crate::app::navigation::navigation;
@@ -58,69 +56,51 @@ fn restart(name: &HandlerName) -> AnyView {
 }
 
 fn stop(name: &HandlerName) -> AnyView {
-    let stopped = name.clone();
-    withdrawal_button(("Stop", "stop"), Withdrawal::Stop, name, move |error| {
-        send(&stopped, HandlerAction::Stop, error)
-    })
+    let endpoint = endpoints::STOP_HANDLER.at(name);
+    let name = name.clone();
+    confirm::conditional(
+        "Stop",
+        "stop",
+        endpoint,
+        move || propose(Withdrawal::Stop, name.clone()),
+        |()| (),
+    )
 }
 
 pub fn delete(name: &HandlerName) -> AnyView {
-    let go = navigation();
-    let path = endpoints::DELETE_HANDLER.at(name);
-    withdrawal_button(("Delete", "delete"), Withdrawal::Deletion, name, move |error| {
-        api::submit(path.clone(), (), error, move |_| go.go(&Route::Handlers));
+    let navigation = navigation();
+    let page = Route::Handler(name.clone()).place();
+    let leave = move |()| {
+        // The user can have gone on during the deletion.
+        if navigation.route.get_untracked().place() == page {
+            navigation.go(&Route::Handlers);
+        }
+    };
+
+    let endpoint = endpoints::DELETE_HANDLER.at(name);
+    let name = name.clone();
+    confirm::conditional(
+        "Delete",
+        "delete",
+        endpoint,
+        move || propose(Withdrawal::Deletion, name.clone()),
+        leave,
+    )
+}
+
+/// Names the version and all that is affected. It asks the node, because the list of this window can lag behind.
+async fn propose(withdrawal: Withdrawal, name: HandlerName) -> Result<Proposal<()>, String> {
+    let detail = api::fetch(&endpoints::HANDLER.at(&name))
+        .await
+        .map_err(api::problem_text)?;
+    let handlers = api::fetch(&endpoints::HANDLERS)
+        .await
+        .map_err(api::problem_text)?;
+    Ok(Proposal {
+        text: withdrawal_question(withdrawal, &name, &handlers.items),
+        etag: detail.etag,
+        body: (),
     })
-}
-
-/// A question with its text, so that its answer can ask it again.
-#[derive(Clone)]
-struct Asked {
-    question: Question<Self>,
-    text: String,
-}
-
-/// Returns a button whose question names the version and all that is affected. If that has changed at the answer, it
-/// asks again.
-fn withdrawal_button(
-    (label, action): (&'static str, &'static str),
-    withdrawal: Withdrawal,
-    name: &HandlerName,
-    act: impl Fn(RwSignal<Option<String>>) + Clone + Send + Sync + 'static,
-) -> AnyView {
-    let name = StoredValue::new(name.clone());
-    let ask =
-        move |question: Question<Asked>, text: String| question.ask(text.clone(), Asked { question, text });
-
-    let prepare = move |question: Question<Asked>| {
-        let name = name.get_value();
-        spawn_local(async move {
-            match question_text(withdrawal, &name).await {
-                Ok(text) => ask(question, text),
-                Err(problem) => question.fail(api::problem_text(&problem)),
-            }
-        });
-    };
-    let answer = move |asked: Asked, error| {
-        let question = asked.question;
-        let (name, act) = (name.get_value(), act.clone());
-        spawn_local(async move {
-            match question_text(withdrawal, &name).await {
-                Ok(text) if text == asked.text => act(error),
-                Ok(text) => question.ask(
-                    format!("It has changed meanwhile. {text}"),
-                    Asked { question, text },
-                ),
-                Err(problem) => question.fail(api::problem_text(&problem)),
-            }
-        });
-    };
-    confirm::button_about(label, action, prepare, answer)
-}
-
-/// Asks the node, because the list of this window can lag behind.
-async fn question_text(withdrawal: Withdrawal, name: &HandlerName) -> Result<String, Problem> {
-    let handlers = api::fetch(&endpoints::HANDLERS).await?;
-    Ok(withdrawal_question(withdrawal, name, &handlers.items))
 }
 
 fn send(name: &HandlerName, action: HandlerAction, error: RwSignal<Option<String>>) {

@@ -1,15 +1,13 @@
 //! Form that makes a subscribed queue receive messages of its topic again.
 
-use std::ops::Range;
-
 use cleave_protocol::QueueName;
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::queues::ReplayRequest;
+use cleave_protocol::api::queues::{MessageCount, ReplayRequest};
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 
 use crate::app::api;
-use crate::app::components::{confirm, period_fields};
+use crate::app::components::confirm::{self, Proposal};
+use crate::app::components::period_fields;
 use crate::app::live::live;
 use crate::{format, queues};
 
@@ -21,58 +19,31 @@ const STARTS: [(&str, &str); 4] = [
     ("time", "Messages from a time on"),
 ];
 
-/// What the question has named.
-#[derive(Clone, Copy)]
-enum Subject {
-    Replay(ReplayRequest),
-    /// Skips the messages before this offset.
-    SkipBefore(i64),
-}
-
-impl Subject {
-    async fn to_request(self, name: &QueueName) -> Result<ReplayRequest, String> {
-        match self {
-            Self::Replay(request) => Ok(request),
-            // A queue that has passed the offset meanwhile would receive later messages twice.
-            Self::SkipBefore(end) => behind(name, end).await.map(|_| ReplayRequest::Offset(end)),
-        }
-    }
-}
-
 pub fn form(name: &QueueName) -> AnyView {
     let live = live();
     let start = RwSignal::new("earliest".to_owned());
     let value = RwSignal::new(String::new());
     let replayed = RwSignal::new(None::<u64>);
-    let path = StoredValue::new(endpoints::REPLAY_QUEUE.at(name));
-    let name = StoredValue::new(name.clone());
-    let request = move || start.with_untracked(|start| value.with_untracked(|value| parse(start, value)));
-    let prepare = move |question: confirm::Question<Subject>| match request() {
-        Ok(ReplayRequest::Latest) => ask_to_skip(question, name.get_value()),
-        Ok(request) => {
-            let warning = "The queue also receives messages that it has already processed.";
-            question.ask(warning.to_owned(), Subject::Replay(request));
-        }
-        Err(error) => question.fail(error),
-    };
-    let act = move |subject: Subject, error: RwSignal<Option<String>>| {
-        let (name, path) = (name.get_value(), path.get_value());
-        replayed.set(None);
-        spawn_local(async move {
-            match subject.to_request(&name).await {
-                Ok(request) => api::submit(path, request, error, move |count| {
-                    let _ = replayed.try_set(Some(count.messages));
-                    live.fetch_queues();
-                }),
-                Err(reason) => _ = error.try_set(Some(reason)),
-            }
-        });
-    };
+    let name = name.clone();
+    // A question belongs to the choice for which it was asked.
     let button = move || {
-        // A question belongs to the choice for which it was asked.
-        start.track();
-        value.track();
-        confirm::button_about("Replay", "replay", prepare, act)
+        let request = parse(&start.get(), &value.get());
+        let endpoint = endpoints::REPLAY_QUEUE.at(&name);
+        let name = name.clone();
+        let propose = move || {
+            let _ = replayed.try_set(None);
+            propose(name.clone(), request.clone())
+        };
+        confirm::conditional(
+            "Replay",
+            "replay",
+            endpoint,
+            propose,
+            move |count: MessageCount| {
+                let _ = replayed.try_set(Some(count.messages));
+                live.fetch_queues();
+            },
+        )
     };
     let options = STARTS.map(|(value, label)| view! { <option value=value>{label}</option> });
     let choose = move |event| {
@@ -97,29 +68,18 @@ pub fn form(name: &QueueName) -> AnyView {
     .into_any()
 }
 
-/// Asks whether to skip the messages that the queue is behind now. It still receives those that are published later.
-fn ask_to_skip(question: confirm::Question<Subject>, name: QueueName) {
-    spawn_local(async move {
-        match behind(&name, i64::MAX).await {
-            Ok(offsets) => {
-                let messages = format::plural(
-                    (offsets.end - offsets.start).unsigned_abs(),
-                    "message",
-                    "messages",
-                );
-                let warning = format!("The queue will never receive the {messages} that it is behind.");
-                question.ask(warning, Subject::SkipBefore(offsets.end));
-            }
-            Err(error) => question.fail(error),
-        }
-    });
-}
-
-async fn behind(name: &QueueName, end: i64) -> Result<Range<i64>, String> {
+async fn propose(
+    name: QueueName,
+    chosen: Result<ReplayRequest, String>,
+) -> Result<Proposal<ReplayRequest>, String> {
+    let chosen = chosen?;
     let topics = api::fetch(&endpoints::TOPICS)
         .await
         .map_err(|problem| problem.detail)?;
-    queues::offsets_behind(&topics.items, name, end)
+    let (topic, subscriber) = queues::subscription(&topics.items, &name)?;
+    let (text, body) = queues::replay_question(topic, subscriber, chosen)?;
+    let etag = subscriber.etag.clone();
+    Ok(Proposal { text, etag, body })
 }
 
 /// Returns the field for the offset or the time.

@@ -52,6 +52,8 @@ impl Handlers {
         }
         let version = prepared?;
 
+        // A stop or a deletion has checked its precondition either before this canary, or with it.
+        let _idle = self.between_deployments().await;
         // The lock for writing keeps a second canary out.
         let table = self.table.write();
         let stable = self.check_canary(&table, name, &version)?;

@@ -4,7 +4,7 @@
 //! promotion is an ordinary deployment of its file, during which it keeps serving.
 
 use bytes::Bytes;
-use cleave_api::{CanaryCommand, Deployment, HandlerFile};
+use cleave_api::{ApiError, CanaryCommand, Deployment, HandlerFile, Precondition};
 use cleave_call::rejection::Rejection;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::canaries::CanarySettings;
@@ -18,15 +18,17 @@ impl Home {
         &self,
         name: HandlerName,
         command: CanaryCommand,
-    ) -> Result<(), Rejection> {
+        precondition: Precondition,
+    ) -> Result<(), ApiError> {
         match command {
             CanaryCommand::Start(file, settings) => self.start_canary(&name, file, &settings).await?,
-            CanaryCommand::SetShare(share) => self.handlers.set_canary_share(&name, share)?,
-            CanaryCommand::RollBack => self
-                .handlers
-                .roll_back_canary(&name, "a user asked for it".to_owned())?,
+            CanaryCommand::SetShare(share) => self.handlers.set_canary_share(&name, share, &precondition)?,
+            CanaryCommand::RollBack => {
+                self.handlers
+                    .roll_back_canary(&name, "a user asked for it".to_owned(), &precondition)?
+            }
             CanaryCommand::Promote => {
-                let (bytes, _promotion) = self.handlers.begin_promotion(&name)?;
+                let (bytes, _promotion) = self.handlers.begin_promotion(&name, &precondition)?;
                 let file = HandlerFile {
                     name: name.clone(),
                     bytes,
@@ -39,7 +41,7 @@ impl Home {
                 self.deploy(&deployment).await.map_err(|error| error.rejection)?;
             }
         }
-        self.canary_published(&name).await
+        Ok(self.canary_published(&name).await?)
     }
 
     async fn start_canary(
@@ -47,7 +49,7 @@ impl Home {
         name: &HandlerName,
         file: Bytes,
         settings: &CanarySettings,
-    ) -> Result<(), Rejection> {
+    ) -> Result<(), ApiError> {
         let folder = self.handlers_folder();
         self.handlers.add_canary(&folder, name, file, settings).await?;
         let loaded = self.canary_published(name).await.and_then(|()| {
@@ -55,11 +57,14 @@ impl Home {
             self.nodes_without_canary(name)
                 .map_or(Ok(()), |reason| Err(Rejection::new(reason, remedy)))
         });
+
+        let always = Precondition::default();
         if let Err(rejection) = loaded {
-            self.handlers.roll_back_canary(name, rejection.reason.clone())?;
-            return Err(rejection);
+            self.handlers
+                .roll_back_canary(name, rejection.reason.clone(), &always)?;
+            return Err(rejection.into());
         }
-        self.handlers.set_canary_share(name, settings.share)
+        self.handlers.set_canary_share(name, settings.share, &always)
     }
 
     /// Waits until the published routes have the canary of a handler as it is now, or lack it if it has ended.

@@ -109,12 +109,14 @@ pub(in crate::postgres) async fn replay(
 ) -> Result<Option<u64>> {
     let (kind, value) = position(from);
     let count: Option<i64> = sqlx::query_scalar(
-        "UPDATE cleave.subscriptions s SET received = cleave.offset_before(s.topic, $2, $3) \
+        "UPDATE cleave.subscriptions s \
+         SET received = GREATEST(cleave.offset_before(s.topic, $2, $3), CASE WHEN $4 THEN s.received END) \
          FROM cleave.topics t WHERE s.queue = $1 AND t.name = s.topic RETURNING t.last_offset - s.received",
     )
     .bind(queue.as_str())
     .bind(kind)
     .bind(value)
+    .bind(matches!(from, ReplayFrom::SkipBefore(_)))
     .fetch_optional(connection)
     .await?;
     Ok(count.map(i64::unsigned_abs))
@@ -125,7 +127,7 @@ fn position(from: ReplayFrom) -> (i16, i64) {
     match from {
         ReplayFrom::Earliest => (0, 0),
         ReplayFrom::Latest => (1, 0),
-        ReplayFrom::Offset(offset) => (2, offset),
+        ReplayFrom::Offset(offset) | ReplayFrom::SkipBefore(offset) => (2, offset),
         ReplayFrom::Time(ms) => (3, ms),
     }
 }

@@ -1,7 +1,7 @@
 -- Creates a subscription, keeps an existing one alive, or moves its cursor.
 --
--- Arguments: queue, reason (`first`, `again` or `replay`), and the position: `earliest`, `latest`, `offset` or `time`,
--- and its value. Returns the number of messages that the queue has not received yet.
+-- Arguments: queue, reason (`first`, `again` or `replay`), and the position: `earliest`, `latest`, `offset`, `skip`
+-- or `time`, and its value. Returns the number of messages that the queue has not received yet.
 
 local queue, reason, position, value = ARGV[2], ARGV[3], ARGV[4], tonumber(ARGV[5])
 local cursor, topic = string.match(redis.call('HGET', SUBSCRIPTIONS, queue) or '', '^(%d+) %d+ (.+)$')
@@ -15,6 +15,8 @@ if reason == 'replay' or topic ~= settings.topic then
     cursor = last
   elseif position == 'time' then
     cursor = find(value) - 1
+  elseif position == 'skip' and topic == settings.topic then
+    cursor = math.max(math.min(value - 1, last), first - 1, tonumber(cursor))
   else
     cursor = math.max(math.min(value - 1, last), first - 1)
   end

@@ -204,7 +204,7 @@ pub(crate) fn first_offset(connection: &Connection, topic: &TopicRow, from: Repl
     match from {
         ReplayFrom::Earliest => Ok(0),
         ReplayFrom::Latest => Ok(i64::MAX),
-        ReplayFrom::Offset(offset) => Ok(offset),
+        ReplayFrom::Offset(offset) | ReplayFrom::SkipBefore(offset) => Ok(offset),
         ReplayFrom::Time(time_ms) => offset_since(connection, topic, time_ms),
     }
 }

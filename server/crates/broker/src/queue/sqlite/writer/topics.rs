@@ -363,7 +363,10 @@ impl Batch<'_> {
         };
         let topic = &topics.rows[subscription.topic];
         let offset = store::first_offset(self.connection, topic, from)?;
-        let cursor = topic.clamp_cursor(offset.saturating_sub(1));
+        let mut cursor = topic.clamp_cursor(offset.saturating_sub(1));
+        if matches!(from, ReplayFrom::SkipBefore(_)) {
+            cursor = cursor.max(subscription.cursor);
+        }
         subscription.cursor = cursor;
         store::save_cursor(self.connection, queue, topic.id, cursor)?;
         Ok(Some((topic.last_offset - cursor).unsigned_abs()))
