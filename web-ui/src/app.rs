@@ -8,6 +8,7 @@ mod address;
 mod api;
 mod browser_storage;
 mod components;
+mod double_click;
 mod files;
 mod focus;
 mod keyboard;
@@ -60,6 +61,7 @@ fn app() -> impl IntoView {
     let help = RwSignal::new(false);
     let search = RwSignal::new(false);
     keyboard::start(navigation, help, search);
+    double_click::start();
     let place = Memo::new(move |_| navigation.route.get().place());
     let page = move || pages::show(place.get());
     view! {

@@ -123,6 +123,8 @@ pub fn replacement(existing: &Handler) -> String {
         format!("`{name}` is a part of `{whole}`. To replace it, deploy the whole file as `{whole}`.")
     } else if version.is_empty() {
         format!("Replaces the file of `{name}`, which is not running.")
+    } else if let Some(canary) = &existing.dependents.canary {
+        format!("Replaces version `{version}` of `{name}`, and ends its canary, version `{canary}`.")
     } else if existing.is_apart() {
         format!("Replaces version `{version}` of `{name}` and its parts. The new file is taken apart too.")
     } else {
@@ -196,7 +198,20 @@ fn withdrawal_action(withdrawal: Withdrawal, name: &str, version: &str) -> Strin
 
 #[cfg(test)]
 mod tests {
+    use cleave_protocol::api::handlers::HandlerState;
+
     use super::*;
+
+    #[test]
+    fn replacement_names_the_canary_that_it_ends() {
+        let mut cart = crate::headlines::tests::handler("cart", HandlerState::Serving);
+        cart.version = "a1".to_owned();
+        cart.dependents.canary = Some("b2".to_owned());
+        assert_eq!(
+            replacement(&cart),
+            "Replaces version `a1` of `cart`, and ends its canary, version `b2`."
+        );
+    }
 
     #[test]
     fn withdrawal_names_the_version() {

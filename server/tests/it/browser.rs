@@ -33,6 +33,7 @@ mod load_form;
 mod load_runs;
 mod malformed_trace;
 mod map;
+mod overlaps;
 mod own_application;
 mod own_modules;
 mod policies;

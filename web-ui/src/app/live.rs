@@ -427,6 +427,19 @@ pub fn fetch_on_connect(fetch: impl Fn() + 'static) {
     });
 }
 
+/// Calls `forget` when the node has restarted while a view is shown. The node then knows nothing of earlier requests.
+pub fn on_restart(forget: impl Fn() + 'static) {
+    let status = live().status;
+    let started = Memo::new(move |_| status.map(|status| status.started_unix_ms));
+    Effect::new(move |before: Option<Option<u64>>| {
+        let now = started.get();
+        if before.flatten().is_some_and(|before| Some(before) != now) {
+            untrack(&forget);
+        }
+        now
+    });
+}
+
 /// Fetches data when a view is shown, after each reconnect, and in an interval until the view is closed.
 pub fn fetch_repeatedly(fetch: impl Fn() + Copy + 'static, interval: Duration) {
     fetch_on_connect(fetch);

@@ -109,6 +109,16 @@ impl Navigation {
         }
     }
 
+    /// Returns a function like [`Self::go`] for the end of a request. It does nothing if the user has left this page.
+    pub fn go_later(self) -> impl Fn(&Route) + Clone + Send + Sync + 'static {
+        let place = self.route.get_untracked().place();
+        move |route: &Route| {
+            if self.route.get_untracked().place() == place {
+                self.go(route);
+            }
+        }
+    }
+
     /// Changes the state of the current page and adds a history entry.
     pub fn push(self, route: &Route) {
         self.write(Step::Choice, route);

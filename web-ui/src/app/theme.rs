@@ -84,6 +84,7 @@ pub fn theme_button() -> impl IntoView {
         <button
             class="rail-button"
             data-action="theme"
+            data-repeats=""
             title="Theme: system, light or dark"
             on:click=move |_| theme.update(|theme| *theme = theme.next())
         >

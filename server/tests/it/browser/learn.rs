@@ -34,6 +34,8 @@ pub(super) async fn complete_tutorial(page: &mut Page) {
         "!document.querySelector('[data-action=undo]')",
     )
     .await;
+    let notice = page.text(".proof [data-finding='gone']").await;
+    assert!(notice.contains("The result below is from before"), "{notice}");
 }
 
 /// Returns the value that the result shows with this label.

@@ -11,7 +11,7 @@ use super::{map, run_scenario, screenshots_dir};
 use crate::support::{Home, cleave, messages};
 
 /// `window.answer` can replace the responses of the API. `tick()` runs all timers that repeat, so no test waits for one.
-const CONTROL: &str = "(() => {
+pub(super) const CONTROL: &str = "(() => {
     const fetchReal = window.fetch;
     window.fetch = (url, init) => window.answer?.(String(url), () => fetchReal(url, init)) ?? fetchReal(url, init);
     window.problem = (status, code) => Promise.resolve(
@@ -24,7 +24,7 @@ const CONTROL: &str = "(() => {
     window.tick = () => timers.forEach(act => act());
 })()";
 
-const GONE: &str = "[data-finding='gone']";
+pub(super) const GONE: &str = "[data-finding='gone']";
 const AD_EDGE: &str = "tr[data-edge='frontend-ad']";
 
 #[test]
@@ -234,7 +234,7 @@ async fn notice_deletions(page: &mut Page, home: &Home, trace: &str) {
     wait_text(page, GONE, "The handler ad is not deployed").await;
 }
 
-async fn wait_text(page: &mut Page, selector: &str, text: &str) {
+pub(super) async fn wait_text(page: &mut Page, selector: &str, text: &str) {
     let has_text = format!(
         "document.querySelector({}).textContent.includes({})",
         json!(selector),

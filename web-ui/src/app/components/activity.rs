@@ -151,7 +151,14 @@ pub fn chart(
     let highest = values.iter().copied().fold(0.0, f64::max);
     let last = values.last().copied().unwrap_or_default();
     let value = |value: f64| {
-        if value > 0.0 { describe(value) } else { "none".to_owned() }
+        if values.is_empty() {
+            // They have not arrived, or their request has failed.
+            "–".to_owned()
+        } else if value > 0.0 {
+            describe(value)
+        } else {
+            "none".to_owned()
+        }
     };
     let label = format!("{name}: now {}, highest {}", value(last), value(highest));
     let now = if last <= 0.0 && highest > 0.0 { "none now".to_owned() } else { value(last) };

@@ -5,9 +5,9 @@
 //! the subject, the node checks it: see [`conditional`].
 
 use cleave_protocol::api::endpoint::Endpoint;
+use leptos::html;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use leptos::{ev, html};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -133,10 +133,7 @@ fn show<T: Clone + Send + Sync + 'static>(
     };
     let has_asked = StoredValue::new(false);
     let prepare = StoredValue::new(prepare);
-    let press = move |event: ev::MouseEvent| {
-        if is_repeated(&event) {
-            return;
-        }
+    let press = move |_| {
         has_asked.set_value(true);
         question.error.set(None);
         prepare.with_value(|prepare| prepare(question));
@@ -152,23 +149,16 @@ fn show<T: Clone + Send + Sync + 'static>(
             }
             Some((warning, subject)) => {
                 let harmless = focused_when_shown();
-                let agree = move |event: ev::MouseEvent| {
-                    if !is_repeated(&event) {
-                        cancel();
-                        act(subject.clone(), question);
-                    }
-                };
-                let decline = move |event: ev::MouseEvent| {
-                    if !is_repeated(&event) {
-                        cancel();
-                    }
+                let agree = move |_| {
+                    cancel();
+                    act(subject.clone(), question);
                 };
                 view! {
                     <span class="confirm" role="group" aria-label=warning.clone()
                         on:keydown=move |event| if event.key() == "Escape" { cancel() }>
                         <span class="small soft">{prose::with_code(&warning)}</span>
                         <button class="btn small danger" type="button" data-action=format!("{action}-really") on:click=agree>{label}</button>
-                        <button class="btn small" type="button" node_ref=harmless on:click=decline>"Cancel"</button>
+                        <button class="btn small" type="button" node_ref=harmless on:click=move |_| cancel()>"Cancel"</button>
                     </span>
                 }
                 .into_any()
@@ -176,11 +166,6 @@ fn show<T: Clone + Send + Sync + 'static>(
         }
     };
     view! { {shown}{prose::alert(question.error)} }.into_any()
-}
-
-/// Returns true for the second half of a double click. It hits whatever has replaced the button under the pointer.
-fn is_repeated(event: &ev::MouseEvent) -> bool {
-    event.detail() > 1
 }
 
 /// Returns a reference to a button that gets the focus when it is shown, because it replaces the focused one.

@@ -333,7 +333,7 @@ fn list(form: Form, of: &WitType, at: &str, name: &str) -> AnyView {
         values.push(new.clone());
         form.set_and_redraw(&pointer, Value::Array(values));
     };
-    view! { {rows}{more}<button type="button" class="btn tiny" id=field_id(at) on:click=add>{format!("Add to {name}")}</button> }
+    view! { {rows}{more}<button type="button" class="btn tiny" id=field_id(at) data-repeats="" on:click=add>{format!("Add to {name}")}</button> }
         .into_any()
 }
 

@@ -9,7 +9,7 @@ use leptos::task::spawn_local;
 use crate::app::api::{self, problem_text};
 use crate::app::components::async_state;
 use crate::app::lesson::Lesson;
-use crate::app::live::live;
+use crate::app::live::{fetch_on_connect, live, on_restart};
 use crate::app::optional::{ListSignal, OptionalSignal};
 
 #[derive(Clone, Copy)]
@@ -29,10 +29,15 @@ pub struct Deployment {
 impl Deployment {
     pub fn new(lab: &'static str, lesson: Lesson) -> Self {
         let handlers = RwSignal::new(None::<Vec<HandlerName>>);
-        spawn_local(async move {
-            let labs = api::fetch(&endpoints::LABS).await.map(|page| page.items);
-            let own = labs.into_iter().flatten().find(|known| known.name == lab);
-            let _ = handlers.try_set(Some(own.map(|lab| lab.handlers).unwrap_or_default()));
+        fetch_on_connect(move || {
+            spawn_local(async move {
+                // A failure does not mean that the node has no labs. The next connection asks again.
+                let Ok(labs) = api::fetch(&endpoints::LABS).await else {
+                    return;
+                };
+                let own = labs.items.into_iter().find(|known| known.name == lab);
+                let _ = handlers.try_set(Some(own.map(|lab| lab.handlers).unwrap_or_default()));
+            });
         });
         let deployed = live().handlers;
         let serving = Memo::new(move |_| {
@@ -44,6 +49,7 @@ impl Deployment {
             })
         });
         let is_requested = RwSignal::new(false);
+        on_restart(move || is_requested.set(false));
         let deployment = Self {
             lab,
             lesson,

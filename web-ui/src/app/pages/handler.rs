@@ -58,6 +58,8 @@ pub fn page(name: HandlerName) -> AnyView {
                 found.state.clone(),
                 found.nodes.clone(),
                 found.missing.len(),
+                found.imports.clone(),
+                found.warnings.clone(),
                 found.grants.clone(),
                 found.limits,
             )
@@ -151,7 +153,7 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
         {move || steps.with(|steps| next_steps_card(steps))}
         {parts::card(name)}
         {canary::card(canary, name)}
-        {part(facts)}
+        {facts(detail, name)}
         <section class="card" aria-label="Activity"><h2>"Last hour"</h2>{activity(Subject::Handler(name.clone()))}</section>
         {part(limits_and_grants)}
         {dependencies::tables(name)}
@@ -237,28 +239,39 @@ fn next_steps_card(steps: &[NextStep]) -> AnyView {
         .into_any()
 }
 
-fn facts(handler: &Handler) -> AnyView {
-    let (class, label) = badges::handler_state(handler);
-    let since = handler
-        .since_unix_ms
-        .map_or_else(|| "–".to_owned(), shell::time_of_day);
+/// Returns the figures of the event stream. The detail is fetched only for each version, so its figures are old.
+fn facts(detail: Detail, name: &HandlerName) -> AnyView {
+    let live = live();
+    let name = name.clone();
+    let handler = Memo::new(move |_| {
+        live.handler(&name, Handler::clone)
+            .or_else(|| detail.map(|detail| detail.handler.clone()))
+    });
+    let text = move |cell: fn(&Handler) -> String| move || handler.map(cell);
+    let fact = move |name: &'static str, cell: fn(&Handler) -> String| badges::fact(name, text(cell));
+    let state = Memo::new(move |_| handler.map(badges::handler_state));
+    let state = move || {
+        state
+            .get()
+            .map(|(class, label)| view! { <span class=class>{label}</span> })
+    };
 
     view! {
         <dl class="facts card">
-            <div><dt>"state"</dt><dd><span class=class>{label}</span></dd></div>
-            {badges::fact("version", handler.version.clone())}
-            {badges::fact("size", format::size(handler.size_bytes))}
-            {badges::fact("compile time", compile_time(handler))}
-            {badges::fact("up since", since)}
-            {badges::fact("execution", execution_model(handler))}
-            {badges::fact("cold starts", cold_starts(handler))}
-            {badges::fact("instances", instances(handler))}
-            {badges::fact("instances stopped", termination_reasons(&handler.stats.instances_ended))}
-            {badges::fact("linear memory", format::size(handler.stats.memory_bytes))}
+            <div><dt>"state"</dt><dd>{state}</dd></div>
+            {fact("version", |handler| handler.version.clone())}
+            {fact("size", |handler| format::size(handler.size_bytes))}
+            {fact("compile time", compile_time)}
+            {fact("up since", |handler| handler.since_unix_ms.map_or_else(|| "–".to_owned(), shell::moment))}
+            {fact("execution", execution_model)}
+            {fact("cold starts", cold_starts)}
+            {fact("instances", instances)}
+            {fact("instances stopped", |handler| termination_reasons(&handler.stats.instances_ended))}
+            {fact("linear memory", |handler| format::size(handler.stats.memory_bytes))}
             <div title="Estimate: mean guest time of sampled calls × calls per second">
-                <dt>"CPU, estimated"</dt><dd class="num-left" data-fact="cpu">{cpu(&handler.stats)}</dd>
+                <dt>"CPU, estimated"</dt><dd class="num-left" data-fact="cpu">{text(|handler| cpu(&handler.stats))}</dd>
             </div>
-            {badges::fact("handles HTTP", if handler.http { "yes" } else { "no" })}
+            {fact("handles HTTP", |handler| if handler.http { "yes" } else { "no" }.to_owned())}
         </dl>
     }
     .into_any()

@@ -194,6 +194,8 @@ pub fn instances(handler: &Handler) -> String {
 /// Returns the compile time, or that the compiled code was cached.
 pub fn compile_time(handler: &Handler) -> String {
     match handler.compile_ms {
+        // No file of it was compiled to the end.
+        _ if handler.version.is_empty() => "–".to_owned(),
         0 => "cached".to_owned(),
         ms => format::duration(ms * 1_000_000),
     }

@@ -284,11 +284,14 @@ impl StepPage {
 
     fn conclude(self, verdict: Verdict) {
         let entry = (self.lab.id.to_owned(), self.number);
-        if matches!(verdict, Verdict::Shown(_)) && !self.done.with_untracked(|done| done.contains(&entry)) {
-            self.done.update(|done| {
+        if matches!(verdict, Verdict::Shown(_)) {
+            // Another tab can have completed steps.
+            let mut done = labs::read_done(&stored(DONE_KEY));
+            if !done.contains(&entry) {
                 done.push(entry);
-                store(DONE_KEY, &labs::write_done(done));
-            });
+            }
+            store(DONE_KEY, &labs::write_done(&done));
+            self.done.set(done);
         }
         self.verdict.set(verdict);
     }

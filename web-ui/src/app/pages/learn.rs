@@ -71,7 +71,7 @@ pub fn page(number: Option<u8>) -> AnyView {
             <section class="card lesson-card" data-step=number.to_string() aria-label=step.title>
                 {step.paragraphs.iter().map(|text| view! { <p class="lesson-words">{*text}</p> }).collect_view()}
                 {action_button(tutorial, step)}
-                <div class="proof" aria-live="polite">{move || state_view(tutorial, step)}</div>
+                <div class="proof" aria-live="polite">{ended_notice(tutorial)}{move || state_view(tutorial, step)}</div>
                 {step_list::links(number, |number| learn::step(number).map(|step| step.title), route)}
             </section>
         </div>
@@ -144,18 +144,37 @@ fn start(tutorial: Tutorial) {
         let outcome = match actions::run_step(tutorial.number, &report).await {
             Ok(result) if result.missed.is_some() => StepState::Done(Box::new(result)),
             Ok(result) => {
-                let _ = tutorial.done.try_update(|done| {
-                    done.push(tutorial.number);
-                    done.sort_unstable();
-                    done.dedup();
-                    store(DONE_KEY, &learn::write_done(done));
-                });
+                let _ = tutorial.done.try_set(store_done(tutorial.number));
                 StepState::Done(Box::new(result))
             }
             Err(text) => StepState::Failed(text),
         };
         let _ = tutorial.state.try_set(outcome);
     });
+}
+
+/// Adds a step to the stored ones, and returns all. Another tab can have added some.
+fn store_done(number: u8) -> Vec<u8> {
+    let mut done = learn::read_done(&stored(DONE_KEY));
+    done.push(number);
+    done.sort_unstable();
+    done.dedup();
+    store(DONE_KEY, &learn::write_done(&done));
+    done
+}
+
+/// Returns the notice that a result no longer describes the node, because the changes behind it have ended.
+fn ended_notice(tutorial: Tutorial) -> AnyView {
+    let is_done = Memo::new(move |_| tutorial.state.with(|state| matches!(state, StepState::Done(_))));
+    // `None` until the tour has had changes beside this result.
+    let has_ended = Memo::new(move |before: Option<&Option<bool>>| {
+        let has_changes = Lesson::Tour.has_changes();
+        let had_changes = has_changes || before.is_some_and(Option::is_some);
+        (is_done.get() && had_changes).then_some(!has_changes)
+    });
+    let text =
+        "The changes of the tour have ended, and your own settings apply. The result below is from before.";
+    (move || (has_ended.get() == Some(true)).then(|| async_state::gone(text))).into_any()
 }
 
 fn state_view(tutorial: Tutorial, step: &'static TutorialStep) -> AnyView {

@@ -181,9 +181,13 @@ impl LogState {
         // The list must not be truncated at its end meanwhile.
         self.is_paused.set(true);
         spawn_local(async move {
-            let Some(Ok(page)) = self.request(Some(("before", cursor))).await else {
+            let Some(Ok(page)) = self.request(Some(("before", cursor.clone()))).await else {
                 return;
             };
+            // An earlier press may have added these lines, or the list was fetched again.
+            if self.older.get_untracked() != Some(cursor) {
+                return;
+            }
             self.older.set(page.next);
             self.lines.update(|lines| {
                 if let FetchState::Ready(lines) = lines {

@@ -137,6 +137,7 @@ fn handlers_page(services: ExternalState) -> AnyView {
     };
     view! {
         {badges::page_header(move || title(view), move || subtitle(view), stats(view))}
+        {history_slider::forgotten_moment(view)}
         <div class="map-controls">
             {placement_toggle::buttons(toggle)} {steps.buttons()} {find_bar::bar(view)} {external::import_button()} {app_link(live)}
         </div>
@@ -170,8 +171,15 @@ impl MapState {
         let address = bound.state;
         let at = RwSignal::new(address.get_untracked().at_unix_ms);
         let named = Memo::new(move |_| address.with(|address| address.at_unix_ms));
-        Effect::new(move |_| at.set(named.get()));
         let history = history_slider::poll_history(live, at);
+        let recorded = Memo::new(move |_| {
+            let is_forgotten = |at: &u64| history.is_some_and(|history| *at < history.first_unix_ms);
+            named.get().filter(|at| !is_forgotten(at))
+        });
+        Effect::new(move |_| {
+            follow(named);
+            at.set(recorded.get());
+        });
         let edges = Memo::new(move |_| match at.get() {
             None => live.edges.map_or_default(Clone::clone),
             Some(at) => history

@@ -195,9 +195,10 @@ fn delete_button(page: MessagePage) -> AnyView {
         let name = page.name.get_value();
         let path = endpoints::DELETE_MESSAGES.at(&name);
         let queue = Route::Queue(name, MessageSearch::default());
+        let go = navigation.go_later();
         api::submit(path, page.selection(), error, move |_| {
             live.fetch_queues();
-            navigation.go(&queue);
+            go(&queue);
         });
     })
 }
@@ -220,10 +221,11 @@ impl MessagePage {
         spawn_local(async move {
             let response = api::fetch_with_original(&path).await;
             let is_missing = matches!(&response, Err(problem) if problem.code == "not-found");
-            // The page may have been closed.
-            if self.is_gone.try_set(is_missing).is_none() {
-                store_result(self.detail, response);
+            // Another failure says nothing about the message. The page may have been closed.
+            if is_missing || response.is_ok() {
+                let _ = self.is_gone.try_set(is_missing);
             }
+            store_result(self.detail, response);
         });
     }
 

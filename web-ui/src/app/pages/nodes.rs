@@ -4,6 +4,8 @@
 mod events;
 mod machines;
 
+use std::collections::BTreeMap;
+
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::nodes::{Node, NodeState};
 use cleave_protocol::{HandlerName, NodeName};
@@ -68,12 +70,16 @@ fn totals(live: Live) -> AnyView {
         if live.nodes.any_item(|node| node.cpu_seconds.is_none()) {
             return NOT_KNOWN.to_owned();
         }
+        // A share needs two snapshots.
+        if live.cpu.with(BTreeMap::is_empty) {
+            return "–".to_owned();
+        }
         let total = live.cpu.with(|cpu| cpu.values().sum::<f64>());
         format::percent(total, 1.0)
     };
     let memory = move || {
-        live.nodes.with(|nodes| {
-            let running = nodes.items().iter().filter(|node| node.pid != 0);
+        live.nodes.map_or("–".to_owned(), |nodes| {
+            let running = nodes.iter().filter(|node| node.pid != 0);
             memory_text(running.map(|node| node.memory_bytes).sum())
         })
     };
@@ -140,7 +146,7 @@ fn card(live: Live, name: NodeName) -> AnyView {
     view! {
         <section class="card node-card" data-node=name.to_string() data-row="" tabindex="0" aria-label=format!("Node {name}")>
             <div class="card-head"><h2>{name.to_string()}</h2>{state}</div>
-            <div class="node-serves">{move || serves(&handlers.get())}</div>
+            <div class="node-serves">{move || serves(is_home, &handlers.get())}</div>
             {move || node.and_then(last_error)}
             <div class="node-charts">
                 {chart(live, &name, 0, "CPU", cpu)}
@@ -236,10 +242,14 @@ fn certificate_text(node: &Node) -> String {
 }
 
 /// Returns the handlers of a node. The home node can have none, but runs other services.
-fn serves(handlers: &[HandlerName]) -> AnyView {
+fn serves(is_home: bool, handlers: &[HandlerName]) -> AnyView {
     if handlers.is_empty() {
-        return view! { <span class="faint small">"runs ingress, queues, state and this UI"</span> }
-            .into_any();
+        let text = if is_home {
+            "runs ingress, queues, state and this UI"
+        } else {
+            "serves no handler now"
+        };
+        return view! { <span class="faint small">{text}</span> }.into_any();
     }
     let links: Vec<_> = handlers
         .iter()

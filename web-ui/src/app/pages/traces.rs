@@ -151,8 +151,8 @@ fn list_card(traces: TracesState) -> AnyView {
         if traces.query.get_untracked() == TraceQuery::default() {
             async_state::empty(
                 "No traces yet",
-                "Every request becomes a trace. Open the app or call a function from the command line.",
-                "cleave call shop:catalog/catalog list-products",
+                "Each sampled request becomes a trace. Open the app, or call a function with “Try it” on the page of its handler.",
+                "",
             )
         } else {
             async_state::empty(

@@ -23,6 +23,7 @@ use crate::app::components::form::{self, Form};
 use crate::app::components::{badges, prose, value};
 use crate::app::live::live;
 use crate::app::pages::map::LastChange;
+use crate::app::version::Version;
 use crate::app::{api, shell};
 use crate::form as model;
 use crate::form::FieldError;
@@ -65,6 +66,8 @@ struct CallForm {
     json: RwSignal<String>,
     json_error: RwSignal<Option<String>>,
     state: RwSignal<CallState>,
+    /// Incremented with each call and each selection of a function.
+    version: Version,
     messages: RwSignal<Vec<Message>>,
     /// Recorded calls of the selected function.
     recorded_calls: RwSignal<Vec<RecordedCall>>,
@@ -91,6 +94,7 @@ pub fn card(handler: &HandlerName, interfaces: &Arc<Vec<Interface>>) -> AnyView 
         json: RwSignal::new(String::new()),
         json_error: RwSignal::new(None),
         state: RwSignal::new(CallState::Idle),
+        version: Version::default(),
         messages: RwSignal::new(Vec::new()),
         recorded_calls: RwSignal::new(Vec::new()),
     };
@@ -238,6 +242,7 @@ impl CallForm {
             self.params.set_value(callable.params);
         }
         self.fetch_recorded_calls();
+        self.version.advance();
         self.state.set(CallState::Idle);
         self.reset();
     }
@@ -260,6 +265,7 @@ impl CallForm {
             return;
         };
         self.state.set(CallState::Pending);
+        let version = self.version.advance();
         let args = self.form.draft.get_untracked();
         let path = api::call(&self.handler.get_value(), &callable.interface, &callable.function);
         spawn_local(async move {
@@ -267,15 +273,20 @@ impl CallForm {
                 args,
                 ..CallRequest::default()
             };
-            let response = match api::send(&path, &request).await {
+            let response = api::send(&path, &request).await;
+            // Another function may have been selected, or the page closed.
+            if !self.version.is_current(version) {
+                return;
+            }
+
+            let response = match response {
                 Ok(reply) => CallState::Replied(reply),
                 Err(problem) => {
                     self.show_field_error(&problem);
                     CallState::Failed(problem)
                 }
             };
-            // The page may have been closed.
-            let _ = self.state.try_set(response);
+            self.state.set(response);
         });
     }
 

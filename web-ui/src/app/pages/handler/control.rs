@@ -68,15 +68,8 @@ fn stop(name: &HandlerName) -> AnyView {
 }
 
 pub fn delete(name: &HandlerName) -> AnyView {
-    let navigation = navigation();
-    let page = Route::Handler(name.clone()).place();
-    let leave = move |()| {
-        // The user can have gone on during the deletion.
-        if navigation.route.get_untracked().place() == page {
-            navigation.go(&Route::Handlers);
-        }
-    };
-
+    let go = navigation().go_later();
+    let leave = move |()| go(&Route::Handlers);
     let endpoint = endpoints::DELETE_HANDLER.at(name);
     let name = name.clone();
     confirm::conditional(

@@ -1,21 +1,25 @@
 //! Latest log lines of a handler.
 
+use std::time::Duration;
+
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::logs::LogLine;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
-use crate::app::api;
 use crate::app::components::{async_state, log_lines};
 use crate::app::live::{FetchState, fetch_on_connect, store_result};
-use crate::app::optional::ListSignal;
+use crate::app::optional::{ListSignal, OptionalSignal};
+use crate::app::{api, while_shown};
 use crate::log_search::LogSearch;
 use crate::route::Route;
 
 const LINES: u32 = 50;
+/// Interval of the requests while there is no line.
+const EMPTY_POLL_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Returns the card. It is refreshed only by its button, because the lines of a busy handler would scroll away.
+/// Returns the card. Once it has lines, only its button refreshes it, because those of a busy handler would scroll away.
 pub fn card(name: &HandlerName) -> AnyView {
     let lines: RwSignal<FetchState<Vec<LogLine>>> = RwSignal::new(FetchState::Loading);
     let path = StoredValue::new(endpoints::HANDLER_LOGS.at(name).with("limit", LINES));
@@ -32,6 +36,11 @@ pub fn card(name: &HandlerName) -> AnyView {
     };
 
     fetch_on_connect(read);
+    while_shown::repeat(EMPTY_POLL_INTERVAL, move || {
+        if untrack(|| lines.is_some_and(Vec::is_empty)) && !document().hidden() {
+            read();
+        }
+    });
     let empty = || {
         async_state::empty(
             "No log lines yet",

@@ -208,8 +208,8 @@ impl Player {
         view! {
             <div class="picture-controls" role="group" aria-label="Replay">
                 <button class="btn small" data-action="pause" on:click=toggle>{move || if is(Mode::Paused) { "Play" } else { "Pause" }}</button>
-                <button class="btn small" data-action="step-back" on:click=back>"Back"</button>
-                <button class="btn small" data-action="step" on:click=forward>"Step"</button>
+                <button class="btn small" data-action="step-back" data-repeats="" on:click=back>"Back"</button>
+                <button class="btn small" data-action="step" data-repeats="" on:click=forward>"Step"</button>
                 <input type="range" aria-label="Moment of the run" aria-valuetext=age min="1" max=move || position.get().1.max(1) prop:value=move || position.get().0 on:input=slide />
                 <span class="num soft">{age}</span>
                 <button class="btn small" data-action="live" aria-pressed=move || is(Mode::Live).to_string() on:click=move |_| self.go_live()>"Live"</button>

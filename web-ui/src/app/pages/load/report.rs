@@ -140,8 +140,9 @@ impl ShownRun {
                     .with_untracked(|stored| load_test::deletion(self.id, stored.as_ref()))
             },
             move |error| {
+                let go = navigation.go_later();
                 api::submit(endpoints::DELETE_LOAD_RUN.at(self.id), (), error, move |_| {
-                    navigation.go(&Route::Load(None))
+                    go(&Route::Load(None))
                 });
             },
         )

@@ -74,6 +74,23 @@ pub fn card(view: MapState) -> AnyView {
     .into_any()
 }
 
+/// Returns the notice for an address whose moment precedes the history. The map then shows the present.
+pub fn forgotten_moment(view: MapState) -> AnyView {
+    let forgotten = Memo::new(move |_| {
+        let at = view.address.state.with(|address| address.at_unix_ms)?;
+        view.history
+            .is_some_and(|history| at < history.first_unix_ms)
+            .then_some(at)
+    });
+    let notice = |at| {
+        async_state::gone(format!(
+            "Cleave has no figures of {}: it keeps those of the last hour, until it restarts. The map shows the present.",
+            shell::moment(at)
+        ))
+    };
+    (move || forgotten.get().map(notice)).into_any()
+}
+
 fn shown_period(view: MapState) -> String {
     let at = view.shown_unix_ms.get();
     view.history.map_or_default(|history| {

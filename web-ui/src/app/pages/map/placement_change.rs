@@ -10,6 +10,7 @@ use super::MapState;
 use super::find_bar::box_selector;
 use crate::app::components::prose;
 use crate::app::components::table::{Column, table};
+use crate::app::live::on_restart;
 use crate::app::navigation::Step;
 use crate::app::optional::OptionalSignal;
 use crate::app::{api, focus};
@@ -148,6 +149,8 @@ enum PanelContent {
 
 /// Returns the panel above the map. It scrolls into view when it gets new content.
 pub fn panel(view: MapState) -> AnyView {
+    // A restart ends the change, and its generations begin again.
+    on_restart(move || view.change.pending.set(None));
     let content = Memo::new(move |_| panel_content(view));
     let body = move || {
         content.get().map(|content| match content {
@@ -192,7 +195,7 @@ fn panel_content(view: MapState) -> Option<PanelContent> {
 fn failed(state: ChangeState, error: &str) -> AnyView {
     let text = sentence_case(error);
     view! {
-        <h2 class="bad">"Change failed; nothing was changed"</h2>
+        <h2 class="bad">"The change has failed"</h2>
         <p class="small soft" role="alert" data-plan="error">{prose::with_code(&text)} "."</p>
         <p class="buttons"><button class="btn small" on:click=move |_| state.error.set(None)>"Close"</button></p>
     }

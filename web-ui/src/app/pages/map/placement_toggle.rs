@@ -8,7 +8,7 @@ use leptos::task::spawn_local;
 
 use crate::app::api;
 use crate::app::components::prose;
-use crate::app::live::Live;
+use crate::app::live::{Live, on_restart};
 use crate::app::optional::OptionalSignal;
 use crate::headlines;
 
@@ -18,14 +18,26 @@ pub struct PlacementToggle {
     live: Live,
     /// Requested mode, until the server reports it.
     requested: RwSignal<Option<Mode>>,
+    /// Its generation, once the server has accepted it. Another tab can replace it before this one has seen it.
+    accepted: RwSignal<Option<u64>>,
     error: RwSignal<Option<String>>,
 }
 
 pub fn buttons(switch: PlacementToggle) -> AnyView {
-    let PlacementToggle { live, requested, .. } = switch;
+    let PlacementToggle {
+        live,
+        requested,
+        accepted,
+        ..
+    } = switch;
+    on_restart(move || requested.set(None));
     Effect::new(move |_| {
         let desired = live.placement.map(|placement| placement.desired.mode);
-        if desired == requested.get_untracked() {
+        let is_reported = |generation| {
+            live.placement
+                .is_some_and(|placement| placement.generation >= generation)
+        };
+        if accepted.get().is_some_and(is_reported) || desired == requested.get_untracked() {
             requested.set(None);
         }
     });
@@ -48,6 +60,7 @@ pub fn status(switch: PlacementToggle) -> AnyView {
         live,
         requested,
         error,
+        ..
     } = switch;
     let settled =
         move || switch.placement_matches(&|placement| placement.settled) && requested.get().is_none();
@@ -67,6 +80,7 @@ impl PlacementToggle {
         Self {
             live,
             requested: RwSignal::new(None),
+            accepted: RwSignal::new(None),
             error: RwSignal::new(None),
         }
     }
@@ -102,6 +116,7 @@ impl PlacementToggle {
 
     pub fn set_mode(self, mode: Mode) {
         self.error.set(None);
+        self.accepted.set(None);
         self.requested.set(Some(mode));
         spawn_local(async move {
             // Keeps the transport options. The switch only changes which handlers share a node.
@@ -114,7 +129,13 @@ impl PlacementToggle {
             };
             let wanted = wanted.with_transport_options(transport.unwrap_or_default());
             match api::send(&endpoints::PLACE, &wanted).await {
-                Ok(_) => self.live.fetch_placement(),
+                Ok(accepted) => {
+                    // A later press has its own response. The page may have been closed.
+                    if self.requested.try_get_untracked() == Some(Some(mode)) {
+                        self.accepted.set(Some(accepted.generation));
+                    }
+                    self.live.fetch_placement();
+                }
                 Err(problem) => {
                     self.requested.set(None);
                     self.error.set(Some(api::problem_text(problem)));

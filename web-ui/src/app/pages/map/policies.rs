@@ -15,7 +15,7 @@ use crate::activity::Subject;
 use crate::app::api;
 use crate::app::components::badges;
 use crate::app::components::text_field::{FormError, error_of, text_field};
-use crate::app::live::Live;
+use crate::app::live::{Live, on_restart};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::edge_id::EdgeId;
 use crate::policy_form::{PolicyForm, decision_counts, refusal};
@@ -138,6 +138,10 @@ impl Section {
             // Someone else may have changed it.
             applied.with(|_| ());
             section.fetch(false);
+        });
+        on_restart(move || {
+            section.is_saved.set(false);
+            section.fetch(true);
         });
         section
     }

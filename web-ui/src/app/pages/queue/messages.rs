@@ -125,7 +125,10 @@ fn empty(messages: MessagesState) -> AnyView {
             "No processed messages",
             "Processed messages stay here for a while.",
         ),
-        MessageState::Ready => ("No messages waiting", "Messages are processed as they arrive."),
+        MessageState::Ready => (
+            "No messages waiting",
+            "Messages show up here until their processing begins.",
+        ),
     };
     async_state::empty(title, text, "")
 }
@@ -254,6 +257,7 @@ impl MessagesState {
             follow(self.search);
             self.list.set(FetchState::Loading);
             self.next.set(None);
+            self.notice.set(None);
             self.resume();
             self.fetch();
         });

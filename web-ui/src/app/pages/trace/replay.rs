@@ -26,6 +26,7 @@ pub fn card(detail: &CallDetail) -> AnyView {
     let act = move |_| {
         let path = path.clone();
         let args = arguments.clone();
+        let go = navigation.go_later();
         waits.set(true);
         spawn_local(async move {
             let request = CallRequest {
@@ -33,10 +34,10 @@ pub fn card(detail: &CallDetail) -> AnyView {
                 ..CallRequest::default()
             };
             match api::send(&path, &request).await {
-                Ok(reply) => navigation.go(&Route::Trace(reply.trace_id, None)),
+                Ok(reply) => go(&Route::Trace(reply.trace_id, None)),
                 Err(problem) => {
                     if let Some(id) = problem.trace_id {
-                        navigation.go(&Route::Trace(id, None));
+                        go(&Route::Trace(id, None));
                     }
                     // The page may have been closed.
                     let _ = error.try_set(Some(problem.detail));

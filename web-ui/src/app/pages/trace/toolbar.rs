@@ -50,7 +50,7 @@ pub fn toolbar(state: TraceState) -> AnyView {
     };
     let zoom = |action: &'static str, glyph: &'static str, text: &'static str, act: fn(&mut Chart)| {
         view! {
-            <button class="wf-step" data-action=action title=text aria-label=text on:click=move |_| { state.with_chart(act); }>{glyph}</button>
+            <button class="wf-step" data-action=action data-repeats="" title=text aria-label=text on:click=move |_| { state.with_chart(act); }>{glyph}</button>
         }
     };
     view! {
@@ -134,6 +134,6 @@ fn step_button(state: TraceState, search: SpanSearch, forward: bool) -> AnyView 
             state.show(span);
         }
     };
-    view! { <button class="wf-step" data-action=action aria-label=text title=text on:click=act>{glyph}</button> }
+    view! { <button class="wf-step" data-action=action data-repeats="" aria-label=text title=text on:click=act>{glyph}</button> }
         .into_any()
 }
