@@ -70,6 +70,25 @@ pub fn health_issues(handlers: &[Handler], nodes: &[Node], edges: &[Edge]) -> Ve
     found
 }
 
+/// Returns the title and the text for a system without problems. What is still starting is none, but does not serve yet.
+pub fn without_issues(handlers: &[Handler], nodes: &[Node]) -> (&'static str, &'static str) {
+    if handlers.is_empty() {
+        ("No handlers yet", "Problems with handlers show up here.")
+    } else if handlers
+        .iter()
+        .any(|handler| handler.state != HandlerState::Serving)
+    {
+        ("No problems so far", "Some handlers are still loading.")
+    } else if nodes.iter().any(|node| node.state != NodeState::Ready) {
+        ("No problems so far", "Some nodes are starting or ending.")
+    } else {
+        (
+            "All is well",
+            "All handlers are serving, all nodes are up, and no calls failed in the last 10 s.",
+        )
+    }
+}
+
 /// Returns the problem of a callee if calls to it fail.
 fn failing_calls(name: &HandlerName, edges: &[Edge]) -> Option<HealthIssue> {
     let (calls, errors): (f64, f64) = edges
@@ -450,5 +469,12 @@ pub(crate) mod tests {
         let found = health_issues(&[down], &[], &[]);
         assert_eq!(found[0].sentence, "Node payment was killed by signal 9.");
         assert!(found[0].is_failing);
+    }
+
+    #[test]
+    fn all_is_well_only_when_every_handler_serves() {
+        let title = |state| without_issues(&[handler("cart", state)], &[]).0;
+        assert_eq!(title(HandlerState::Serving), "All is well");
+        assert_eq!(title(HandlerState::Loading), "No problems so far");
     }
 }

@@ -160,18 +160,15 @@ fn health_issue(issues: Memo<Vec<HealthIssue>>, handler: HandlerName, is_failing
     .into_any()
 }
 
-/// Returns the message for a system without problems. It says so only if there are handlers.
+/// Returns the message for a system without problems.
 fn no_issues(live: Live) -> AnyView {
-    let handlers = live.handlers.map(Vec::len);
-    let (title, text) = match handlers {
-        None => ("Loading", "Loading handlers, nodes and calls …"),
-        Some(0) => ("No handlers yet", "Problems with handlers show up here."),
-        Some(_) => (
-            "All is well",
-            "All handlers are serving, all nodes are up, and no calls failed in the last 10 s.",
-        ),
-    };
-    view! { <h2>{title}</h2><p class="small soft">{text}</p> }.into_any()
+    let message = Memo::new(move |_| {
+        let known = live
+            .handlers
+            .and_then(|handlers| live.nodes.map(|nodes| headlines::without_issues(handlers, nodes)));
+        known.unwrap_or(("Loading", "Loading handlers, nodes and calls …"))
+    });
+    view! { <h2>{move || message.get().0}</h2><p class="small soft">{move || message.get().1}</p> }.into_any()
 }
 
 /// Hides requests for static files. The traces page has them.
