@@ -186,6 +186,7 @@ mod tests {
             transports: Vec::new(),
             transport: Transport::Direct,
             errors: Vec::new(),
+            errors_by_outcome: Vec::new(),
             p50_ns: vec![1; calls.len()],
             p99_ns: vec![p99; calls.len()],
             calls,

@@ -53,14 +53,27 @@ enum Kind {
 
 const STATUSES: Kind = Kind::Keywords(&["ok", "err", "error"]);
 
-const FIELDS: [(&str, Kind, &str); 23] = [
+const FIELDS: [(&str, Kind, &str); 24] = [
     ("handler", Kind::Handler, "handler that ran it"),
-    ("status", STATUSES, "outcome"),
+    ("status", STATUSES, "ok, or with an error"),
     ("duration", Kind::Duration, "how long it took"),
     ("name", Kind::Request, "the function or request"),
     ("edge", Kind::Edge, "caller and callee"),
     ("node", Kind::Node, "where"),
     ("peer", Kind::Handler, "the other end of a call"),
+    (
+        "outcome",
+        Kind::Keywords(&[
+            "succeeded",
+            "retried",
+            "returned-error",
+            "failed",
+            "refused",
+            "stopped",
+            "dead",
+        ]),
+        "how it has ended",
+    ),
     (
         "cold",
         Kind::Keywords(&["true", "false"]),

@@ -5,7 +5,7 @@
 use cleave_protocol::api::edge_costs::{
     CostSample, EdgeCost, EdgeCosts, EstimateSource, FailedTraces, TransportCost,
 };
-use cleave_protocol::{CallerStages, HandlerName, Transport};
+use cleave_protocol::{CallerStages, ErrorCounts, HandlerName, Outcome, Transport};
 
 use crate::format;
 use crate::period::Period;
@@ -262,18 +262,32 @@ pub fn prediction_basis(cost: &TransportCost) -> String {
     }
 }
 
-/// Describes the failures of an edge, if it has any: its failed calls since the start, or the traces of a chosen period.
-pub fn failures(edge: &EdgeCost) -> Option<String> {
+/// Returns the errors of an edge: its calls since the start, or the traces of a chosen period.
+pub fn errors(edge: &EdgeCost) -> ErrorCounts {
     match edge.period_failures {
-        None => (edge.errors > 0).then(|| format!("{} failed", format::count(edge.errors))),
-        Some(found) => (found.traces > 0).then(|| failed_traces(found)),
+        None => edge.errors_by_outcome,
+        Some(_) => edge.period_failures_by_outcome,
     }
 }
 
-/// Describes the result of a search for failures: `2 failed traces`.
-pub fn failed_traces(found: FailedTraces) -> String {
-    let traces = format::plural(found.traces.into(), "failed trace", "failed traces");
-    if found.is_cut { format!("≥ {traces}") } else { traces }
+/// Describes these errors, if there are any.
+pub fn failures(edge: &EdgeCost) -> Option<String> {
+    let errors = Some(errors(edge)).filter(|errors| !errors.is_empty())?;
+    let Some(FailedTraces { is_cut, .. }) = edge.period_failures else {
+        return Some(errors.to_string());
+    };
+
+    let parts = errors
+        .present()
+        .map(|(outcome, traces)| traces_with(outcome, traces, is_cut));
+    Some(Vec::from_iter(parts).join(", "))
+}
+
+/// Describes the result of a search for an outcome: `2 refused traces`.
+pub fn traces_with(outcome: Outcome, traces: u64, is_cut: bool) -> String {
+    let at_least = if is_cut { "≥ " } else { "" };
+    let noun = if traces == 1 { "trace" } else { "traces" };
+    format!("{at_least}{} {} {noun}", format::count(traces), outcome.label())
 }
 
 #[cfg(test)]
@@ -300,6 +314,8 @@ pub(crate) mod tests {
             configured_transport: None,
             calls: 100,
             errors: 0,
+            errors_by_outcome: ErrorCounts::default(),
+            period_failures_by_outcome: ErrorCounts::default(),
             rate_per_s: overhead_ns as f64,
             period_failures: None,
             period_rate_per_s: None,

@@ -6,7 +6,7 @@ use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::handlers::{Handler, HandlerState};
 use cleave_protocol::api::nodes::{Node, NodeState};
 use cleave_protocol::api::placement::{Mode, PlacementStatus};
-use cleave_protocol::{HandlerName, Transport};
+use cleave_protocol::{ErrorCounts, HandlerName, Outcome, Transport};
 
 use crate::format;
 
@@ -14,22 +14,22 @@ use crate::format;
 pub const NO_HANDLERS: &str = "No handlers installed";
 
 /// Describes the requests from outside that have not succeeded, if there are any.
-pub fn failing_requests(all_per_s: f64, failed_per_s: f64, refused_per_s: f64) -> Option<String> {
+pub fn failing_requests(
+    all_per_s: f64,
+    errors_per_s: f64,
+    errors: ErrorCounts,
+    client_errors_per_s: f64,
+) -> Option<String> {
     // A healthy site also refuses some requests, such as those before a login.
-    const REFUSED_SHARE_MIN: f64 = 0.1;
-    let refused_per_s = if refused_per_s < REFUSED_SHARE_MIN * all_per_s { 0.0 } else { refused_per_s };
+    const CLIENT_ERROR_SHARE_MIN: f64 = 0.1;
 
-    let kinds = [
-        (failed_per_s, "failed"),
-        (
-            refused_per_s,
-            "got a status from 400 to 499, such as for an unknown path",
-        ),
-    ];
-    let present = kinds.into_iter().filter(|(per_s, _)| *per_s > 0.0);
-    let parts = Vec::from_iter(
-        present.map(|(per_s, text)| format!("{} {text}", format::percent(per_s, all_per_s.max(per_s)))),
-    );
+    let mut parts = shares(errors, errors_per_s, all_per_s);
+    if client_errors_per_s > 0.0 && client_errors_per_s >= CLIENT_ERROR_SHARE_MIN * all_per_s {
+        let share = format::percent(client_errors_per_s, all_per_s.max(client_errors_per_s));
+        parts.push(format!(
+            "{share} got a status from 400 to 499, such as for an unknown path"
+        ));
+    }
     (!parts.is_empty()).then(|| format!("In the last 10 s, {}.", parts.join(", and ")))
 }
 
@@ -91,26 +91,44 @@ pub fn without_issues(handlers: &[Handler], nodes: &[Node]) -> (&'static str, &'
 
 /// Returns the problem of a callee if calls to it fail.
 fn failing_calls(name: &HandlerName, edges: &[Edge]) -> Option<HealthIssue> {
-    let (calls, errors): (f64, f64) = edges
-        .iter()
-        // A stored call counts when it is delivered.
-        .filter(|edge| {
-            edge.callee == *name && (edge.transport != Transport::Queue || edge.error_rate_per_s > 0.0)
-        })
-        .fold((0.0, 0.0), |sum, edge| {
-            (sum.0 + edge.rate_per_s, sum.1 + edge.error_rate_per_s)
-        });
-    (errors > 0.0).then(|| HealthIssue {
+    // A stored call counts when it is delivered.
+    let own = edges.iter().filter(|edge| {
+        edge.callee == *name && (edge.transport != Transport::Queue || edge.error_rate_per_s > 0.0)
+    });
+    let errors: ErrorCounts = own.clone().map(|edge| edge.recent_errors).sum();
+    let errors_per_s: f64 = own.clone().map(|edge| edge.error_rate_per_s).sum();
+    let calls_per_s = own.map(|edge| edge.rate_per_s).sum::<f64>().max(errors_per_s);
+
+    let (title, label) = match errors.present().next()?.0 {
+        Outcome::Refused => (format!("Calls to {name} are refused"), "refused"),
+        // While it is stopped, it has another issue.
+        Outcome::Stopped => (format!("{name} was stopped"), "was stopped"),
+        Outcome::Retried => (format!("Calls to {name} are retried"), "retried"),
+        _ => (format!("{name} is failing"), "failing"),
+    };
+    let calls = format::rate(calls_per_s).replace("/s", " calls/s");
+    let shares = shares(errors, errors_per_s, calls_per_s);
+    Some(HealthIssue {
         handler: name.clone(),
-        title: format!("{name} is failing"),
-        label: "failing".to_owned(),
-        sentence: format!(
-            "{} of its {} are failing.",
-            format::percent(errors, calls.max(errors)),
-            format::rate(calls.max(errors)).replace("/s", " calls/s")
-        ),
+        title,
+        label: label.to_owned(),
+        sentence: format!("Of its {calls}, {}.", shares.join(", and ")),
         is_failing: true,
     })
+}
+
+/// Describes the share of each outcome in all calls or requests: `25 % were refused`.
+fn shares(errors: ErrorCounts, errors_per_s: f64, all_per_s: f64) -> Vec<String> {
+    let describe = |(outcome, per_s): (Outcome, f64)| {
+        let ending = match outcome {
+            Outcome::Refused => "were refused",
+            Outcome::Stopped => "went to a stopped handler",
+            Outcome::Retried => "were retried",
+            other => other.label(),
+        };
+        format!("{} {ending}", format::percent(per_s, all_per_s.max(per_s)))
+    };
+    errors.rates(errors_per_s).map(describe).collect()
 }
 
 fn health_issue(handler: &Handler, nodes: &[Node], edges: &[Edge]) -> Option<HealthIssue> {
@@ -130,7 +148,7 @@ fn health_issue(handler: &Handler, nodes: &[Node], edges: &[Edge]) -> Option<Hea
         .map_or_else(String::new, |failing| format!(" {}", failing.sentence));
     match &handler.state {
         HandlerState::Down { .. } if handler.stopped => {
-            let text = "Its requests and calls fail, and its messages wait, until it is started.";
+            let text = "It serves no requests and calls, and its messages wait, until it is started.";
             return make(format!("{name} is stopped"), "stopped", text.to_owned(), true);
         }
         HandlerState::Down { reason } => {
@@ -319,6 +337,8 @@ pub(crate) mod tests {
             returned_errors: 0,
             rate_per_s: rate,
             error_rate_per_s: errors,
+            errors_by_outcome: ErrorCounts::default(),
+            recent_errors: ErrorCounts::from([errors as u64 * 10, 0, 0, 0]),
             bytes_in: 0,
             bytes_out: 0,
             placements: Vec::new(),
@@ -356,7 +376,7 @@ pub(crate) mod tests {
             titles,
             ["payment is failing", "db:orders is failing", "tax was rejected"]
         );
-        assert_eq!(found[0].sentence, "43 % of its 21 calls/s are failing.");
+        assert_eq!(found[0].sentence, "Of its 21 calls/s, 43 % failed.");
         assert_eq!(found[2].sentence, "The file is empty. Copy it again.");
     }
 
@@ -378,7 +398,26 @@ pub(crate) mod tests {
         let handlers = ["checkout", "payment"].map(|name| handler(name, HandlerState::Serving));
         let found = health_issues(&handlers, &[], &edges);
         assert_eq!(found[0].title, "payment is failing");
-        assert!(found[0].sentence.starts_with("100 % of its 4"), "{found:?}");
+        assert!(
+            found[0].sentence.starts_with("Of its 4") && found[0].sentence.ends_with("100 % failed."),
+            "{found:?}"
+        );
+    }
+
+    #[test]
+    fn refused_calls_are_not_called_failing() {
+        let refused = Edge {
+            recent_errors: ErrorCounts::from([0, 60, 0, 30]),
+            ..edge("payment", 30.0, 9.0)
+        };
+
+        let found = health_issues(&[handler("payment", HandlerState::Serving)], &[], &[refused]);
+
+        assert_eq!(found[0].title, "Calls to payment are refused");
+        assert_eq!(
+            found[0].sentence,
+            "Of its 30 calls/s, 20 % were refused, and 10 % were retried."
+        );
     }
 
     #[test]
@@ -436,15 +475,17 @@ pub(crate) mod tests {
 
     #[test]
     fn failing_requests_are_named_with_their_share() {
-        assert_eq!(failing_requests(20.0, 0.0, 1.0), None);
+        assert_eq!(failing_requests(20.0, 0.0, ErrorCounts::default(), 1.0), None);
         assert_eq!(
-            failing_requests(20.0, 0.0, 20.0).unwrap(),
+            failing_requests(20.0, 0.0, ErrorCounts::default(), 20.0).unwrap(),
             "In the last 10 s, 100 % got a status from 400 to 499, such as for an unknown path."
         );
         assert!(
-            failing_requests(20.0, 5.0, 10.0)
+            failing_requests(20.0, 10.0, [50, 0, 50, 0].into(), 10.0)
                 .unwrap()
-                .starts_with("In the last 10 s, 25 % failed, and 50 % got")
+                .starts_with(
+                    "In the last 10 s, 25 % failed, and 25 % went to a stopped handler, and 50 % got"
+                )
         );
     }
 

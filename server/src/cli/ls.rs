@@ -13,7 +13,9 @@ use cleave_protocol::api::nodes::Node;
 use cleave_protocol::api::queues::Queue;
 use cleave_protocol::control::{InstancePolicy, Limits};
 use cleave_protocol::format::age;
-use cleave_protocol::{NodeName, Transport, TransportChoice, TransportOptions, TransportSetting};
+use cleave_protocol::{
+    ErrorCounts, NodeName, Transport, TransportChoice, TransportOptions, TransportSetting,
+};
 
 use super::Remote;
 use super::error::{Error, usage};
@@ -115,7 +117,7 @@ pub(super) fn handlers(handlers: &[Handler]) -> Table<'_, Handler> {
         })
         .right("CALLS/S", |handler| format!("{:.1}", handler.stats.rate_per_s))
         .right("CALLS", |handler| handler.stats.calls)
-        .right("FAILED", |handler| handler.stats.errors)
+        .left("ERRORS", |handler| errors(handler.stats.errors_by_outcome))
         .right("COLD", |handler| handler.stats.instances_cold)
         .right("START", |handler| match handler.stats.instance_start_p50_us {
             0 => "-".to_owned(),
@@ -218,6 +220,11 @@ pub(super) fn nodes(nodes: &[Node]) -> Table<'_, Node> {
         .optional(&["RECEIVED", "SENT", "ADDRESS", "STARTS"])
 }
 
+/// Describes errors by their outcomes: `2 failed, 1 stopped`.
+fn errors(counts: ErrorCounts) -> String {
+    or_dash((!counts.is_empty()).then_some(counts))
+}
+
 pub(super) fn edges(edges: &[Edge]) -> Table<'_, Edge> {
     let latency = |ns: u64| or_dash((ns > 0).then(|| duration(ns)));
     let is_apart = edges.iter().any(|edge| edge.transport.is_between_nodes());
@@ -229,7 +236,7 @@ pub(super) fn edges(edges: &[Edge]) -> Table<'_, Edge> {
         .left("VIA", |edge| via(edge.transport, edge.configured_transport))
         .right("CALLS/S", |edge| format!("{:.1}", edge.rate_per_s))
         .right("CALLS", |edge| edge.calls)
-        .right("FAILED", |edge| edge.errors)
+        .left("ERRORS", |edge| errors(edge.errors_by_outcome))
         .right("RETURNED ERR", |edge| edge.returned_errors)
         .right("P50", |edge| latency(edge.latency_ns.p50))
         .right("P90", |edge| latency(edge.latency_ns.p90))
@@ -253,7 +260,7 @@ pub(super) fn edges(edges: &[Edge]) -> Table<'_, Edge> {
         .footer(
             [
                 "VIA and times are those of the active placement. Counts are since the start.",
-                "FAILED leaves out the calls that their caller gave up before the deadline.",
+                "ERRORS leaves out the calls that their caller gave up before the deadline.",
             ]
             .map(str::to_owned)
             .into_iter()

@@ -13,6 +13,7 @@ use crate::support::{CommandOutput, Home, Response, card_form, cleave, wait_for}
 use views::{complete_rows, row_of};
 
 const ADS: &str = "frontend -> shop:ad/ad";
+const ADS_EDGE: (&str, &str) = ("frontend", "ad");
 const MAILS: &str = "checkout.email";
 
 /// A trace in which an operation has ended in a known way.
@@ -117,6 +118,7 @@ fn every_outcome_is_the_same_in_all_views_together_and_apart() {
             .api
             .fetch(&endpoints::EDGE_COSTS.with("since", 0))
             .now_unix_ms;
+        let counted_before = views::edge(&home, ADS_EDGE).map_or_default(|edge| edge.errors_by_outcome);
         let undeliverable = order(&home, "email", "robin@nowhere");
         home.wait_queue(MAILS, |queue| queue.dead == round);
 
@@ -128,13 +130,17 @@ fn every_outcome_is_the_same_in_all_views_together_and_apart() {
                 let rows = complete_rows(&home, case.trace);
                 let callee = &rows.words[row_of(&rows, case.label).handler as usize];
                 assert_eq!(callee, "ad", "{outcome}");
-                failed_ads.push(case.trace);
+                failed_ads.push((outcome, case.trace));
             }
         }
 
-        views::check_failures_of_edge(&home, ("frontend", "ad"), since_ms, failed_ads);
+        let retried = check_retries_of_a_call(&home);
+        failed_ads
+            .extend([Outcome::Retried, Outcome::Retried, Outcome::Refused].map(|outcome| (outcome, retried)));
+        views::check_counters_of_edge(&home, ADS_EDGE, counted_before, &failed_ads);
+        views::check_failures_of_edge(&home, ADS_EDGE, since_ms, &failed_ads);
+
         check_order_of_dead_mail(&home, undeliverable);
-        check_retries_of_a_call(&home);
         check_order_of_waiting_mail(&home);
     }
 }
@@ -201,7 +207,8 @@ fn check_order_of_waiting_mail(home: &Home) {
     legs_and_unattempted(order, (2, 0));
 }
 
-fn check_retries_of_a_call(home: &Home) {
+/// Returns a trace with two retried attempts and a refused one.
+fn check_retries_of_a_call(home: &Home) -> TraceId {
     let refuse: [&[&str]; 2] = [
         &["fault", "set", "ad", "--errors", "100%", "--for", "1h"],
         &["policy", "set", ADS, "--idempotent", "--retries", "2"],
@@ -225,4 +232,41 @@ fn check_retries_of_a_call(home: &Home) {
         shares.iter().any(|share| share.activity == Activity::Pausing),
         "{shares:?}"
     );
+    trace
+}
+
+/// A request to a stopped handler, or to one that is starting again, has not failed.
+#[test]
+fn request_that_finds_no_running_handler_is_stopped_or_refused() {
+    let home = Home::shop().start();
+    let status = || home.api.fetch(&endpoints::STATUS);
+
+    for placement in [
+        json!({ "mode": "together" }),
+        json!({ "mode": "groups", "groups": [["frontend"]] }),
+    ] {
+        home.place(&placement);
+        run(&home, &["handler", "stop", "frontend"]);
+        let trace = trace_of(&home.visitor().get("/"));
+        assert!(status().recent_errors.stopped > 0);
+        let summary = complete_rows(&home, trace)
+            .head
+            .expect("it was requested")
+            .summary;
+        assert_eq!(summary.outcome, Outcome::Stopped);
+        assert!(!summary.error.expect("it has one").contains("not-found"));
+
+        std::thread::scope(|scope| {
+            scope.spawn(|| run(&home, &["handler", "start", "frontend"]));
+            wait_for("the first page", || {
+                let response = home.visitor().get("/");
+                response
+                    .status
+                    .is_success()
+                    .then_some(())
+                    .ok_or_else(|| response.text())
+            });
+        });
+        assert_eq!(status().recent_errors.failed, 0, "{placement}");
+    }
 }

@@ -5,9 +5,35 @@
 
 use std::collections::BTreeMap;
 
-use cleave_protocol::NodeName;
 use cleave_protocol::api::edges::{Edge, Latency};
 use cleave_protocol::api::history::{EdgeHistory, History, NodeChange, NodeEvent, PlacementSnapshot};
+use cleave_protocol::{ErrorCounts, NodeName, Outcome};
+
+/// How the requests of ten seconds have ended, now or in the past.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct RequestShares {
+    pub errors: ErrorCounts,
+    pub errors_per_s: f64,
+    pub all_per_s: f64,
+}
+
+impl RequestShares {
+    fn per_s(self, wanted: Outcome) -> f64 {
+        let mut rates = self.errors.rates(self.errors_per_s);
+        rates
+            .find(|(outcome, _)| *outcome == wanted)
+            .map_or(0.0, |(_, per_s)| per_s)
+    }
+
+    pub fn has(self, outcome: Outcome) -> bool {
+        self.per_s(outcome) > 0.0
+    }
+
+    /// Returns the share of an outcome in all requests.
+    pub fn percent(self, outcome: Outcome) -> String {
+        crate::format::percent(self.per_s(outcome), self.all_per_s)
+    }
+}
 
 /// Returns the bucket of a moment.
 pub fn bucket(history: &History, unix_ms: u64) -> Option<u32> {
@@ -32,14 +58,24 @@ pub fn edges(history: &History, bucket: u32) -> Vec<Edge> {
         .collect()
 }
 
-/// Returns the failed requests and all requests in the bucket of a moment.
-pub fn requests(history: &History, unix_ms: u64) -> Option<(f64, f64)> {
+/// Returns the requests in the bucket of a moment.
+pub fn requests(history: &History, unix_ms: u64) -> Option<RequestShares> {
+    let seconds = history.bucket_ms as f64 / 1e3;
     let all = edge_at(
         history.requests.as_ref()?,
         bucket(history, unix_ms)? as usize,
-        1.0,
+        seconds,
     );
-    Some((all.error_rate_per_s, all.rate_per_s))
+    Some(RequestShares {
+        errors: all.recent_errors,
+        errors_per_s: all.error_rate_per_s,
+        all_per_s: all.rate_per_s,
+    })
+}
+
+/// Returns the errors of all edges during a bucket.
+pub fn errors(history: &History, bucket: u32) -> ErrorCounts {
+    history.edges.iter().map(|edge| edge.errors_at(bucket)).sum()
 }
 
 fn edge_at(edge: &EdgeHistory, at: usize, seconds: f64) -> Edge {
@@ -47,6 +83,7 @@ fn edge_at(edge: &EdgeHistory, at: usize, seconds: f64) -> Edge {
     let ns = |list: &[u64]| list.get(at).copied().unwrap_or_default();
     let calls = of(&edge.calls);
     let errors = of(&edge.errors);
+    let by_outcome = edge.errors_at(at as u32);
     Edge {
         caller: edge.caller.clone(),
         callee: edge.callee.clone(),
@@ -55,6 +92,8 @@ fn edge_at(edge: &EdgeHistory, at: usize, seconds: f64) -> Edge {
         configured_transport: None,
         calls: calls.into(),
         errors: errors.into(),
+        errors_by_outcome: by_outcome,
+        recent_errors: by_outcome,
         returned_errors: 0,
         rate_per_s: f64::from(calls) / seconds,
         error_rate_per_s: f64::from(errors) / seconds,
@@ -79,7 +118,7 @@ pub fn nodes(history: &History, unix_ms: u64) -> BTreeMap<NodeName, NodeChange> 
     before.map(|event| (event.node.clone(), event.change)).collect()
 }
 
-/// Returns the calls and the failed calls per second of each bucket.
+/// Returns the calls and the errors per second of each bucket.
 pub fn totals(history: &History) -> Vec<(f64, f64)> {
     let seconds = history.bucket_ms.max(1) as f64 / 1e3;
     (0..history.buckets as usize)
@@ -139,6 +178,7 @@ pub fn describe_event(event: &NodeEvent) -> String {
 
 #[cfg(test)]
 mod tests {
+    use cleave_protocol::api::history::BucketErrors;
     use cleave_protocol::{HandlerName, InterfaceName, Transport};
 
     use super::*;
@@ -156,6 +196,7 @@ mod tests {
                 transport: Transport::Quic,
                 calls: vec![20, 0, 50],
                 errors: Vec::new(),
+                errors_by_outcome: Vec::new(),
                 p50_ns: vec![7, 0, 9],
                 p99_ns: vec![70, 0, 90],
             }],
@@ -187,12 +228,18 @@ mod tests {
     fn requests_are_not_those_of_the_edges() {
         let mut history = history();
         assert_eq!(requests(&history, 125_000), None);
+        let counts = ErrorCounts::from([8, 150, 0, 0]);
         history.requests = Some(EdgeHistory {
             calls: vec![4, 0, 200],
             errors: vec![0, 0, 158],
+            errors_by_outcome: vec![BucketErrors { bucket: 2, counts }],
             ..history.edges[0].clone()
         });
-        assert_eq!(requests(&history, 125_000), Some((158.0, 200.0)));
+        let shares = requests(&history, 125_000).unwrap();
+        assert_eq!(
+            [Outcome::Failed, Outcome::Refused, Outcome::Stopped].map(|outcome| shares.percent(outcome)),
+            ["4.0 %", "75 %", "0 %"]
+        );
     }
 
     #[test]

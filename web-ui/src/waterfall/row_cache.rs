@@ -76,9 +76,9 @@ impl<'a> RowRef<'a> {
     pub fn outcome_text(self) -> Option<String> {
         let outcome = mark(self.outcome())?;
         Some(match &self.row.reason {
-            // The reason says which handler is stopped. Its code would suggest that the handler is missing.
+            // The reason says which handler is stopped.
             Some(reason) if self.outcome() == Outcome::Stopped && reason.contains("is stopped") => {
-                readable(reason.trim_start_matches("not-found: "))
+                readable(reason)
             }
             Some(reason) => format!("{outcome}: {}", readable(reason)),
             None => outcome.to_owned(),

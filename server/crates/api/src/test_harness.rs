@@ -290,6 +290,7 @@ impl HomeState for FakeHome {
             start_id: "4e21".into(),
             requests_per_s: 0.0,
             failed_requests_per_s: 0.0,
+            recent_errors: Default::default(),
             refused_requests_per_s: 0.0,
             spans: SpanCounts::default(),
             otlp: None,

@@ -33,7 +33,7 @@ use cleave_common::shutdown::Tasks;
 use cleave_protocol::api::START_ID_HEADER;
 use cleave_protocol::api::experiments::SIDE_HEADER;
 use cleave_protocol::http_call::{self, FORWARDED_PREFIX, HEADERS_MAX, KEPT_PREFIX};
-use cleave_protocol::{CallError, ErrorCode, HandlerName, SpanStatus, TraceContext, TraceId};
+use cleave_protocol::{CallError, ErrorCode, HandlerName, Outcome, SpanStatus, TraceContext, TraceId};
 use functions::{Exchange, Protocol};
 use http::header::{AUTHORIZATION, COOKIE, LOCATION};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
@@ -121,7 +121,7 @@ pub(super) async fn respond(
         RequestOutcome::Redirected(to) => (redirect(StatusCode::PERMANENT_REDIRECT, &to), None),
         RequestOutcome::Trace(id) => (redirect_to_trace(context, is_owner(&request), id), None),
         RequestOutcome::Failed(failure, error) => {
-            span.is_stopped = error.as_ref().is_some_and(CallError::is_stopped);
+            span.outcome = error.as_ref().map(CallError::outcome);
             let stack = error.as_ref().and_then(CallError::stack);
             let response = error_response(context, &request, &failure, stack, trace);
             (response, Some(failed_status(&failure, error)))
@@ -134,11 +134,12 @@ pub(super) async fn respond(
         }
         _ => response.status().is_server_error(),
     };
+    let status = failed.unwrap_or_else(|| http_status::of_handler(response.status().as_u16()));
     if is_counted {
-        context.router.edges().count_request(began.elapsed(), has_failed);
+        let outcome = if has_failed { span.failure(&status) } else { Outcome::Succeeded };
+        context.router.edges().count_request(began.elapsed(), outcome);
     }
     note_outcome(context, &request, response.status(), trace);
-    let status = failed.unwrap_or_else(|| http_status::of_handler(response.status().as_u16()));
     span.end(&mut response, status, has_failed);
     response
 }
@@ -185,7 +186,12 @@ fn failed_status(failure: &Failure, error: Option<CallError>) -> SpanStatus {
     match error {
         Some(error) => (&error).into(),
         None => SpanStatus::Failed {
-            code: ErrorCode::Rejected,
+            code: match failure.problem().status {
+                500 => ErrorCode::Internal,
+                // The handler has run, and its response is invalid.
+                502 => ErrorCode::Application,
+                _ => ErrorCode::Rejected,
+            },
             message: failure.problem().detail.clone(),
         },
     }

@@ -103,6 +103,9 @@ pub struct Status {
     pub requests_per_s: f64,
     /// Those of them that got a status of 500 or more, or whose call by gRPC failed.
     pub failed_requests_per_s: f64,
+    /// Numbers of these requests by outcome. Absent if there are none.
+    #[serde(default, skip_serializing_if = "crate::ErrorCounts::is_empty")]
+    pub recent_errors: crate::ErrorCounts,
     /// Requests per second that got a status from 400 to 499, without those for a browser's icon.
     pub refused_requests_per_s: f64,
     /// Requests since the start: those to the ingress, and those to this API that call a handler or send messages.

@@ -402,8 +402,7 @@ pub struct EdgeMetrics {
     pub transport: Transport,
     /// Number of calls.
     pub calls: u64,
-    /// Number of failed calls.
-    pub errors: u64,
+    pub errors: crate::ErrorCounts,
     /// Number of calls that returned `err`.
     pub returned_errors: u64,
     /// Total size of the arguments.

@@ -51,7 +51,7 @@ pub use name::{
     DatabaseName, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName, QueueName, SideId,
     TypeHash, edge_name,
 };
-pub use outcome::Outcome;
+pub use outcome::{ErrorCounts, Outcome};
 pub use span::{CalleeStages, CallerStages, Span, SpanKind, SpanStatus};
 pub use suggest::{did_you_mean, suggest};
 pub use trace::{SpanId, TraceContext, TraceId};

@@ -2,10 +2,14 @@
 //!
 //! This file has the only rules that classify an error or a span. Views show the value, and never derive their own.
 
+mod error_counts;
+
 use serde::{Deserialize, Serialize};
 
 use crate::error::{CallError, ErrorCode};
 use crate::span::{Span, SpanStatus, Value};
+
+pub use error_counts::ErrorCounts;
 
 /// Attribute of a span whose outcome does not follow from its status. Its value is the name of the outcome.
 pub const OUTCOME: &str = "cleave.outcome";
@@ -67,6 +71,26 @@ impl Outcome {
         *self == Self::Succeeded
     }
 
+    /// Returns the reason of an error for people.
+    pub fn reason(self, code: ErrorCode, message: &str) -> String {
+        match self {
+            // The code would suggest that the handler is missing.
+            Self::Stopped => message.to_owned(),
+            _ => format!("{code}: {message}"),
+        }
+    }
+
+    /// Returns the outcome of a span that states none. `is_external` is true for a call to another server.
+    pub fn of_status(status: &SpanStatus, is_external: bool) -> Self {
+        match status {
+            SpanStatus::Ok => Self::Succeeded,
+            SpanStatus::Err => Self::ReturnedError,
+            // Another server can answer with the code of a refusal after it has done a part of the work.
+            SpanStatus::Failed { .. } if is_external => Self::Failed,
+            SpanStatus::Failed { code, .. } => Self::of_code(*code),
+        }
+    }
+
     fn of_code(code: ErrorCode) -> Self {
         match code {
             ErrorCode::NotFound | ErrorCode::Invalid | ErrorCode::Rejected | ErrorCode::Overloaded => {
@@ -93,6 +117,11 @@ impl CallError {
             Outcome::of_code(self.code)
         }
     }
+
+    /// Returns the outcome for its caller. The code of another server does not tell that nothing ran.
+    pub fn outcome_of_call(&self, is_external: bool) -> Outcome {
+        if is_external && !self.unsent { Outcome::Failed } else { self.outcome() }
+    }
 }
 
 impl Span {
@@ -112,7 +141,7 @@ impl Span {
         match &self.status {
             SpanStatus::Ok => None,
             SpanStatus::Err => self.text_attribute(RETURNED_ERROR).map(ToString::to_string),
-            SpanStatus::Failed { code, message } => Some(format!("{code}: {message}")),
+            SpanStatus::Failed { code, message } => Some(self.outcome().reason(*code, message)),
         }
     }
 
@@ -127,13 +156,7 @@ impl Span {
     }
 
     fn outcome_of_status(&self) -> Outcome {
-        match &self.status {
-            SpanStatus::Ok => Outcome::Succeeded,
-            SpanStatus::Err => Outcome::ReturnedError,
-            // Another server can answer with the code of a refusal after it has done a part of the work.
-            SpanStatus::Failed { .. } if self.is_external_call() => Outcome::Failed,
-            SpanStatus::Failed { code, .. } => Outcome::of_code(*code),
-        }
+        Outcome::of_status(&self.status, self.is_external_call())
     }
 }
 
@@ -156,5 +179,14 @@ mod tests {
         assert_eq!(lost.unsent().outcome(), Outcome::Refused);
         assert_eq!(CallError::shed("too late").outcome(), Outcome::Refused);
         assert_eq!(CallError::stopped("`ad` is stopped").outcome(), Outcome::Stopped);
+    }
+
+    #[test]
+    fn reason_of_a_stopped_handler_has_no_code() {
+        let reason = |outcome: Outcome| outcome.reason(ErrorCode::NotFound, "why");
+        assert_eq!(
+            [Outcome::Stopped, Outcome::Refused].map(reason),
+            ["why", "not-found: why"]
+        );
     }
 }

@@ -225,9 +225,7 @@ impl Span {
     /// Sets the status and the outcome of a failed call.
     pub fn set_error(&mut self, error: &CallError) {
         self.status = error.into();
-        if !self.is_external_call() || error.unsent {
-            self.set_outcome(error.outcome());
-        }
+        self.set_outcome(error.outcome_of_call(self.is_external_call()));
     }
 
     /// Sets the status and the outcome of a failed call, and keeps the stack of its error.

@@ -111,7 +111,7 @@ impl BoundRoute {
             if let Err(error) = &mut outcome {
                 route.name_timeout(error, deadline_of_caller - entered);
             }
-            open.finish(&outcome, latency, bytes_in);
+            open.finish(&outcome, latency, bytes_in, held.as_ref());
             if !route.counters.keeps_span(outcome.is_err(), latency) {
                 return outcome;
             }

@@ -31,7 +31,9 @@ use cleave_protocol::api::nodes::Node;
 use cleave_protocol::api::placement::PlacementStatus;
 use cleave_protocol::builtin::{program, settings};
 use cleave_protocol::control::{EdgeMetrics, Routes};
-use cleave_protocol::{HandlerName, InterfaceName, NodeName, Transport, edge_name, http_call};
+use cleave_protocol::{
+    ErrorCounts, HandlerName, InterfaceName, NodeName, Outcome, Transport, edge_name, http_call,
+};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use rustc_hash::FxHashMap;
 
@@ -42,6 +44,7 @@ use counters::Reading;
 use history::History;
 use latencies::Period;
 use rate::EdgeRate;
+pub use rate::Rates;
 
 /// Maximum number of edges: fifty handlers that each call eighty interfaces. Calls along further edges are not counted,
 /// and a warning is logged once.
@@ -79,17 +82,6 @@ impl From<&Edge> for EdgeKey {
     }
 }
 
-/// Outcome of a call.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CallStatus {
-    /// The call returned a value.
-    Ok,
-    /// The callee returned `err`.
-    Err,
-    /// The call failed.
-    Failed,
-}
-
 /// Latencies in ns with their counts, ascending. Each value is within 1.6 % of the latencies that it represents.
 pub type Latencies = Vec<(u64, u64)>;
 
@@ -97,7 +89,7 @@ pub type Latencies = Vec<(u64, u64)>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CompletedCall {
     pub transport: Transport,
-    pub outcome: CallStatus,
+    pub outcome: Outcome,
     /// Latency as measured by the caller.
     pub latency_ns: u64,
     /// Size of the encoded arguments.
@@ -225,8 +217,10 @@ impl Edges {
         let aggregate = self.updated();
         for Handler { name, stats, .. } in handlers {
             if let Some(tally) = aggregate.callees.get(name) {
-                (stats.calls, stats.errors, stats.rate_per_s) =
-                    (tally.calls, tally.errors, tally.per_second.0);
+                stats.calls = tally.calls;
+                stats.errors = tally.errors.total();
+                stats.errors_by_outcome = tally.errors;
+                stats.rate_per_s = tally.rates.calls_per_s;
             }
         }
     }
@@ -237,8 +231,7 @@ impl Edges {
     }
 
     /// Counts a request that the ingress has answered.
-    pub fn count_request(&self, latency: Duration, has_failed: bool) {
-        let outcome = if has_failed { CallStatus::Failed } else { CallStatus::Ok };
+    pub fn count_request(&self, latency: Duration, outcome: Outcome) {
         self.requests.record_empty(Transport::Direct, outcome, latency);
     }
 
@@ -255,15 +248,13 @@ impl Edges {
     /// Returns the number of such requests per second.
     pub fn refusal_rate(&self) -> f64 {
         let refusals = self.refusals.load(Ordering::Relaxed);
-        let (per_s, _) = self
-            .refusal_rate
-            .lock()
-            .sample(self.clock.steady_ns(), refusals, 0);
-        per_s
+        let mut rate = self.refusal_rate.lock();
+        rate.sample(self.clock.steady_ns(), refusals, ErrorCounts::default())
+            .calls_per_s
     }
 
-    /// Returns the requests and the failed requests per second.
-    pub fn request_rates(&self) -> (f64, f64) {
+    /// Returns the rates of the requests and of their errors.
+    pub fn request_rates(&self) -> Rates {
         let (calls, errors) = self.requests.calls_and_errors();
         self.request_rate
             .lock()
@@ -396,7 +387,7 @@ impl Edges {
             .iter()
             .filter(|(key, _)| key.caller == *caller && key.interface == *interface);
         found
-            .max_by_key(|(_, counters)| counters.calls_and_errors())
+            .max_by_key(|(_, counters)| counters.calls_and_errors().0)
             .map(|(_, counters)| Arc::clone(counters))
     }
 

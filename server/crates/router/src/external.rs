@@ -5,21 +5,17 @@ use std::sync::Arc;
 use cleave_call::dispatch::ExternalCall;
 use cleave_call::telemetry::fields;
 use cleave_protocol::span::Value;
-use cleave_protocol::{SpanStatus, Transport};
+use cleave_protocol::{Outcome, Transport};
 
 use super::Router;
-use crate::edges::{CallStatus, CompletedCall, EdgeKey};
+use crate::edges::{CompletedCall, EdgeKey};
 
 impl Router {
     pub(super) fn count_external(&self, call: ExternalCall<'_>) {
         let key = EdgeKey::new(call.caller, call.callee, call.interface);
         self.edges.counters(&key).record(CompletedCall {
             transport: Transport::External,
-            outcome: match call.status {
-                SpanStatus::Ok => CallStatus::Ok,
-                SpanStatus::Err => CallStatus::Err,
-                SpanStatus::Failed { .. } => CallStatus::Failed,
-            },
+            outcome: Outcome::of_status(call.status, true),
             latency_ns: call.latency.as_nanos() as u64,
             bytes_in: call.bytes_sent,
             bytes_out: call.bytes_received,

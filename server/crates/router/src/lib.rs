@@ -55,7 +55,7 @@ use decisions::NodeDecisions;
 use edge_policy::PolicyStage;
 use open_call::OpenCall;
 pub use replica::Target;
-use spans::{SpanFields, add_decision, close_span, is_unsent_delivery, mark_answered, mark_refused_delivery};
+use spans::{SpanFields, add_decision, close_span, is_unsent_delivery, mark_answered, mark_refusal};
 use table::Route;
 pub use table::RouteTable;
 
@@ -246,7 +246,7 @@ impl Router {
         }
         let chosen = route.choose(call, history.refused_by.0);
         let (target, replica) = chosen.map_err(|error| {
-            let error = mark_refused_delivery(call, error);
+            let error = mark_refusal(call, error);
             let fields = SpanFields {
                 held: history.held.as_ref(),
                 ..SpanFields::from_call(call)
@@ -279,7 +279,7 @@ impl Router {
 
     /// Records a call that has failed before it had a target.
     fn unrouted(&self, call: &Call, entered: Instant, error: CallError) -> CallError {
-        let error = mark_refused_delivery(call, error);
+        let error = mark_refusal(call, error);
         let table = self.table.load();
         if let Some(callee) = table.intended_callee(call).filter(|_| error.is_stopped()) {
             self.record_stopped(call, callee, entered, &error);
@@ -374,7 +374,9 @@ impl Router {
         let counters = &attempt.route.counters;
         let latency = result.latency;
         let route_and_transport = Some((attempt.route, attempt.target.transport));
-        attempt.open.finish(&result.outcome, latency, call.bytes_sent());
+        attempt
+            .open
+            .finish(&result.outcome, latency, call.bytes_sent(), span_fields.held);
         match result.outcome {
             Ok(mut reply) => {
                 let failure = attempt

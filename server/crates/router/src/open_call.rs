@@ -5,20 +5,35 @@ use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::Reply;
 use cleave_protocol::format::duration;
-use cleave_protocol::{CallError, ErrorCode, Transport, http_call};
+use cleave_protocol::{CallError, ErrorCode, Outcome, Transport, http_call};
 
 use super::Router;
+use super::held_span::HeldSpan;
 use super::spans::{SpanFields, given_up};
 use super::table::Route;
-use crate::edges::{CallStatus, CompletedCall};
+use crate::edges::CompletedCall;
 
 impl Route {
     /// Counts a call that has failed before it was sent. Returns the transport that it would have used.
-    pub(super) fn count_unsent(&self) -> Transport {
+    pub(super) fn count_unsent(&self, error: &CallError, held: Option<&HeldSpan>) -> Transport {
         let transport = self.replicas.transport().unwrap_or(Transport::Direct);
-        self.counters
-            .record_empty(transport, CallStatus::Failed, Duration::ZERO);
+        let call = CompletedCall {
+            transport,
+            outcome: error.outcome_of_call(transport == Transport::External),
+            latency_ns: 0,
+            bytes_in: 0,
+            bytes_out: 0,
+        };
+        self.count(call, held);
         transport
+    }
+
+    /// Counts a call now, or when the policy that holds it has decided if it is retried.
+    fn count(&self, call: CompletedCall, held: Option<&HeldSpan>) {
+        match held {
+            Some(held) => held.hold_count(&self.counters, call),
+            None => self.counters.record(call),
+        }
     }
 
     /// Adds the timeout of the callee or the edge to the error of a late call, unless its caller had less time than that.
@@ -51,23 +66,32 @@ pub(super) struct OpenCall<'r> {
 }
 
 impl OpenCall<'_> {
-    /// Counts the call with its outcome.
-    pub(super) fn finish(self, outcome: &Result<Reply, CallError>, latency: Duration, bytes_in: u64) {
+    /// Counts the call with its outcome. `held` is set if a policy may repeat it after an error.
+    pub(super) fn finish(
+        self,
+        result: &Result<Reply, CallError>,
+        latency: Duration,
+        bytes_in: u64,
+        held: Option<&HeldSpan>,
+    ) {
         let call = ManuallyDrop::new(self);
-        let status = match outcome {
-            Ok(reply) if reply.is_err => CallStatus::Err,
-            Ok(reply) if !(call.route.is_http && http_call::failure_status(&reply.value).is_some()) => {
-                CallStatus::Ok
+        let outcome = match result {
+            Ok(reply) if reply.is_err => Outcome::ReturnedError,
+            Ok(reply) if call.route.is_http && http_call::failure_status(&reply.value).is_some() => {
+                Outcome::Failed
             }
-            _ => CallStatus::Failed,
+            Ok(_) => Outcome::Succeeded,
+            Err(error) => error.outcome_of_call(call.transport == Transport::External),
         };
-        call.route.counters.record(CompletedCall {
+
+        let completed = CompletedCall {
             transport: call.transport,
-            outcome: status,
+            outcome,
             latency_ns: latency.as_nanos() as u64,
             bytes_in,
-            bytes_out: outcome.as_ref().map_or(0, |reply| reply.value.len() as u64),
-        });
+            bytes_out: result.as_ref().map_or(0, |reply| reply.value.len() as u64),
+        };
+        call.route.count(completed, held.filter(|_| result.is_err()));
     }
 
     /// Ends without counting.
@@ -83,7 +107,7 @@ impl Drop for OpenCall<'_> {
         let counters = &self.route.counters;
         counters.record_empty(
             self.transport,
-            if is_late { CallStatus::Failed } else { CallStatus::Ok },
+            if is_late { Outcome::Failed } else { Outcome::Succeeded },
             latency,
         );
 

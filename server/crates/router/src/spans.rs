@@ -12,14 +12,15 @@ use cleave_call::policy::did_not_run;
 use cleave_call::telemetry::{OpenSpan, fields};
 use cleave_protocol::span::{CONNECT_NS, CallerStages, Stages, Value};
 use cleave_protocol::{
-    CallError, ErrorCode, FunctionPath, HandlerName, SpanKind, SpanStatus, TraceContext, Transport, edge_name,
+    CallError, ErrorCode, FunctionPath, HandlerName, Outcome, SpanKind, SpanStatus, TraceContext, Transport,
+    edge_name,
 };
 
 use super::bound_route::BoundRoute;
 use super::held_span::HeldSpan;
 use super::table::Route;
 use super::{Attempt, RECORDED_ARGS_BYTES_MAX, Router};
-use crate::edges::{CallStatus, EdgeKey};
+use crate::edges::EdgeKey;
 
 impl Router {
     pub(super) fn open_span(
@@ -147,7 +148,7 @@ impl Router {
             Transport::Queue => Transport::Direct,
             last => last,
         };
-        counters.record_empty(transport, CallStatus::Failed, Duration::ZERO);
+        counters.record_empty(transport, Outcome::Stopped, Duration::ZERO);
 
         if call.trace.sampled || counters.keeps_span(true, Duration::ZERO) {
             let mut span = self.standalone_span(SpanFields::from_call(call), None, entered, Err(error));
@@ -163,7 +164,7 @@ impl Router {
         entered: Instant,
         error: &CallError,
     ) {
-        let transport = route.count_unsent();
+        let transport = route.count_unsent(error, fields.held);
         if fields.trace.sampled || route.counters.keeps_span(true, Duration::ZERO) {
             self.record_standalone_span(fields, Some((route, transport)), entered, Err(error));
         }
@@ -176,14 +177,13 @@ pub(super) fn is_unsent_delivery(caller: &HandlerName, error: &CallError) -> boo
     error.unsent && *caller == HandlerName::queue()
 }
 
-/// Marks the refusal of a delivery that the router itself has decided, so that the queue records no span either.
-pub(super) fn mark_refused_delivery(call: &Call, error: CallError) -> CallError {
+/// Marks a refusal that the router itself has decided. Then the queue records no span for its delivery either, and a request
+/// whose handler has no process yet counts as refused.
+pub(super) fn mark_refusal(call: &Call, error: CallError) -> CallError {
     let callee = call.handler.as_ref().unwrap_or(&call.caller);
-    if call.caller == HandlerName::queue() && did_not_run(&error, callee) {
-        error.unsent()
-    } else {
-        error
-    }
+    let is_delivery = call.caller == HandlerName::queue() && did_not_run(&error, callee);
+    let is_request = call.caller == HandlerName::ingress() && error.code == ErrorCode::Unreachable;
+    if is_delivery || is_request { error.unsent() } else { error }
 }
 
 /// The fields of a call that are copied into its span.

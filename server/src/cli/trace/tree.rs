@@ -9,7 +9,7 @@ use cleave_protocol::external::DB_QUERY_TEXT;
 use cleave_protocol::format::{duration_f64, plural};
 use cleave_protocol::span::{CallerStages, Span, Stages};
 use cleave_protocol::steps::{CallStep, FaultDelays, steps_with_faults, total};
-use cleave_protocol::{SpanId, SpanKind, SpanStatus, Transport, http_call};
+use cleave_protocol::{Outcome, SpanId, SpanKind, SpanStatus, Transport, http_call};
 
 use super::causes::{profiles, stack_traces};
 use super::folding::{Folding, Line};
@@ -160,8 +160,13 @@ fn annotation(row: &SpanRow, is_failure_passed_on: bool) -> String {
     }
     if !row.outcome.is_success() {
         let reason = match &span.status {
+            SpanStatus::Failed { .. } if is_failure_passed_on && row.outcome == Outcome::Stopped => {
+                String::new()
+            }
             SpanStatus::Failed { code, .. } if is_failure_passed_on => format!(", {code}"),
-            SpanStatus::Failed { code, message } => format!(", {code}: {}", log_text(message)),
+            SpanStatus::Failed { code, message } => {
+                format!(", {}", log_text(&row.outcome.reason(*code, message)))
+            }
             SpanStatus::Ok | SpanStatus::Err => prefixed(": ", span.reason().map(|text| log_text(&text))),
         };
         remarks.push(format!("{}{reason}", row.outcome.label()));

@@ -34,6 +34,7 @@ const MAY_DIFFER: &[(&str, &[&str])] = &[
         &[
             "/requests",
             "/failed_requests_per_s",
+            "/recent_errors",
             "/refused_requests_per_s",
             "/spans",
             "/start_id",

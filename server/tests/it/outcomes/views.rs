@@ -1,10 +1,13 @@
 //! Checks that the views of a trace show an outcome.
 
+use std::collections::BTreeSet;
+
 use cleave_protocol::api::edge_costs::{EdgeCost, FailedTraces};
+use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::rows::{Rows, TraceRow};
 use cleave_protocol::api::traces::TraceQuery;
-use cleave_protocol::{Outcome, TraceId};
+use cleave_protocol::{ErrorCounts, Outcome, TraceId};
 
 use super::{Case, run};
 use crate::support::{Home, Req, wait_for};
@@ -47,6 +50,12 @@ pub(super) fn check(home: &Home, case: &Case, outcome: Outcome) {
     let call = home.api.fetch(&endpoints::SPAN.at(case.trace).at(row.key.span));
     assert_eq!((call.own.outcome, call.own.span.outcome()), (outcome, outcome));
 
+    let texts = format!("{:?} {:?} {:?}", row.reason, call.own.span.reason(), rows.head);
+    assert!(
+        outcome != Outcome::Stopped || !texts.contains("not-found"),
+        "{texts}"
+    );
+
     let path = home.api.fetch(&endpoints::TRACE_PATH.at(case.trace));
     let leg = path.legs.iter().find(|leg| leg.trace_id == case.trace);
     assert_eq!(leg.map(|leg| leg.outcome), Some(summary.outcome));
@@ -69,6 +78,13 @@ pub(super) fn check(home: &Home, case: &Case, outcome: Outcome) {
         "{outcome}"
     );
 
+    let by_outcome = TraceQuery {
+        q: Some(format!("{by_id} && outcome = {outcome}")),
+        ..TraceQuery::default()
+    };
+    let found = home.api.fetch(&endpoints::TRACES.query(&by_outcome)).items;
+    assert_eq!(found.len(), 1, "{outcome}");
+
     check_command_line(home, case, outcome, &by_id);
 }
 
@@ -80,6 +96,10 @@ fn check_command_line(home: &Home, case: &Case, outcome: Outcome, by_id: &str) {
     let own_row = listed.lines().find(|line| line.starts_with(&id));
     let own_row = own_row.unwrap_or_else(|| panic!("{listed}"));
 
+    assert!(
+        outcome != Outcome::Stopped || !shown.contains("not-found"),
+        "{shown}"
+    );
     for other in Outcome::ALL {
         let is_named = other == outcome && !outcome.is_success();
         assert_eq!(title.contains(other.label()), is_named, "{other}: {shown}");
@@ -98,12 +118,51 @@ fn check_command_line(home: &Home, case: &Case, outcome: Outcome, by_id: &str) {
     }
 }
 
-/// The number that an edge shows for a period is the length of the list behind it, which has exactly these traces.
+pub(super) fn edge(home: &Home, ends: (&str, &str)) -> Option<Edge> {
+    let mut edges = home.api.fetch(&endpoints::EDGES).items.into_iter();
+    edges.find(|edge| (edge.caller.as_str(), edge.callee.as_str()) == ends)
+}
+
+/// The counters of an edge have grown by exactly these calls, for the map, for Edges and on the command line.
+pub(super) fn check_counters_of_edge(
+    home: &Home,
+    ends: (&str, &str),
+    before: ErrorCounts,
+    calls: &[(Outcome, TraceId)],
+) {
+    let count = |wanted| calls.iter().filter(|(outcome, _)| *outcome == wanted).count() as u64;
+    let mut expected = before;
+    expected += ErrorCounts::OUTCOMES.map(count).into();
+
+    let shown = edge(home, ends).expect("the edge was called");
+    assert_eq!(
+        (shown.errors_by_outcome, shown.errors),
+        (expected, expected.total())
+    );
+    assert_eq!(home.wait_serving(ends.1).stats.errors_by_outcome, expected);
+
+    // This report is kept for a moment.
+    wait_for("the costs of the edge", || {
+        let edges = home.api.fetch(&endpoints::EDGE_COSTS).edges;
+        let is_current = edges
+            .iter()
+            .any(|edge| edge.callee == shown.callee && edge.errors_by_outcome == expected);
+        is_current.then_some(()).ok_or_else(|| format!("{edges:?}"))
+    });
+
+    for subject in ["edge", "handler"] {
+        let listed = run(home, &[subject, "ls"]).stdout;
+        assert!(listed.contains(&expected.to_string()), "{expected}: {listed}");
+    }
+}
+
+/// Each number that an edge shows for a period is the length of the list behind it, which has exactly the traces of these
+/// calls.
 pub(super) fn check_failures_of_edge(
     home: &Home,
     ends: (&str, &str),
     since_ms: u64,
-    mut expected: Vec<TraceId>,
+    calls: &[(Outcome, TraceId)],
 ) {
     let edges = home
         .api
@@ -112,11 +171,20 @@ pub(super) fn check_failures_of_edge(
     let is_wanted = |edge: &&EdgeCost| (edge.caller.as_str(), edge.callee.as_str()) == ends;
     let edge = edges.iter().find(is_wanted).expect("the edge was called");
 
-    let query = edge.failure_query(Some(since_ms), None);
-    let page = home.api.fetch(&endpoints::TRACES.query(&query));
-    let mut found = Vec::from_iter(page.items.iter().map(|trace| trace.trace_id));
-    found.sort_unstable();
-    expected.sort_unstable();
-    assert_eq!(found, expected);
-    assert_eq!(edge.period_failures, Some(FailedTraces::from(&page)));
+    let listed = |wanted: Option<Outcome>| {
+        let query = edge.failure_query(wanted, Some(since_ms), None);
+        let page = home.api.fetch(&endpoints::TRACES.query(&query));
+        let expected = calls
+            .iter()
+            .filter(|(outcome, _)| wanted.is_none_or(|wanted| wanted == *outcome));
+        assert_eq!(
+            BTreeSet::from_iter(page.items.iter().map(|trace| trace.trace_id)),
+            BTreeSet::from_iter(expected.map(|(_, trace)| *trace)),
+            "{wanted:?}"
+        );
+        FailedTraces::from(&page)
+    };
+    assert_eq!(edge.period_failures, Some(listed(None)));
+    let lengths = ErrorCounts::OUTCOMES.map(|outcome| u64::from(listed(Some(outcome)).traces));
+    assert_eq!(edge.period_failures_by_outcome, ErrorCounts::from(lengths));
 }

@@ -104,7 +104,7 @@ fn charts_and_lists(
             .unwrap_or_default();
         view! {
             {chart("calls", &activity.calls_per_s, "", format::rate)}
-            {chart("failed", &activity.errors_per_s, "bad", format::rate)}
+            {chart("errors", &activity.errors_per_s, "bad", format::rate)}
             {chart("p99", &activity.p99_ns, "", |ns| format::duration(ns as u64))}
         }
     };

@@ -128,10 +128,10 @@ fn subtitle(handler: &Handler) -> String {
     );
     let faults = if handler.stats.includes_faults { " (injected faults included)" } else { "" };
     format!(
-        "{part}{place} · {} · {}, {} failed{faults} · {} created",
+        "{part}{place} · {} · {}, {}{faults} · {} created",
         format::rate(handler.stats.rate_per_s),
         format::plural(handler.stats.calls, "call", "calls"),
-        format::count(handler.stats.errors),
+        handler.stats.errors_by_outcome,
         format::plural(handler.stats.instances_created, "instance", "instances")
     )
 }

@@ -26,13 +26,13 @@ mod traffic;
 
 use std::collections::BTreeSet;
 
-use cleave_protocol::HandlerName;
 use cleave_protocol::api::edge_costs::EdgeCosts;
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::history::History;
 use cleave_protocol::api::map::{MapLayout, MapQuery};
 use cleave_protocol::api::placement::PlacementStatus;
+use cleave_protocol::{HandlerName, Outcome};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
@@ -54,7 +54,7 @@ use crate::app::version::Version;
 use crate::app::{api, shell};
 use crate::format;
 use crate::headlines::{self, HealthIssue};
-use crate::map::history;
+use crate::map::history::{self, RequestShares};
 use crate::route::{MapUrl, Route};
 
 /// Width until the frame has been measured, in px.
@@ -402,17 +402,24 @@ fn stats(view: MapState) -> AnyView {
             "–".to_owned()
         }
     };
-    // Failed requests and all requests. A failed call is not yet a failed request.
-    let requests = move || {
-        let counts = match view.shown_unix_ms.get() {
-            None => live
-                .status
-                .map(|status| (status.failed_requests_per_s, status.requests_per_s)),
+    // A call with an error is not yet a request with one.
+    let requests = Memo::new(move |_| {
+        let shares = match view.shown_unix_ms.get() {
+            None => live.status.map(|status| RequestShares {
+                errors: status.recent_errors,
+                errors_per_s: status.failed_requests_per_s,
+                all_per_s: status.requests_per_s,
+            }),
             Some(at) => view.history.and_then(|history| history::requests(history, at)),
         };
-        counts.unwrap_or_default()
+        shares.unwrap_or_default()
+    });
+    let share = move |outcome| requests.get().percent(outcome);
+    let has = move |outcome| requests.get().has(outcome);
+    let unserved = move |outcome: Outcome, label: &'static str| {
+        move || has(outcome).then(|| badges::stat(label, move || share(outcome), || true))
     };
-    // The history has only the failed ones.
+    // The history has only the server errors.
     let refused = move || {
         let shown = live.status.and_then(|status| {
             let per_s = status.refused_requests_per_s;
@@ -439,7 +446,9 @@ fn stats(view: MapState) -> AnyView {
         <div class="figures">
             {badges::stat("calls", calls, || false)}
             {badges::stat("p99 request latency", move || ingress_p99().map_or_else(|| "–".to_owned(), format::duration), || false)}
-            {badges::stat("requests failed", move || format::percent(requests().0, requests().1), move || requests().0 > 0.0)}
+            {badges::stat("requests failed", move || share(Outcome::Failed), move || has(Outcome::Failed))}
+            {unserved(Outcome::Refused, "refused (5xx)")}
+            {unserved(Outcome::Stopped, "stopped")}
             {refused}
             {badges::stat("spans recorded", recorded, dropped)}
         </div>

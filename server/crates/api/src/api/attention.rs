@@ -102,7 +102,8 @@ fn about_edge(edge: &Edge) -> Option<Concern> {
     let failed = edge.error_rate_per_s;
     (failed > 0.0).then(|| {
         let share = percent(failed / edge.rate_per_s.max(failed));
-        let text = format!("{share} failed in the last 10 s; see `cleave trace ls --status error`");
+        let outcomes = edge.recent_errors.labels();
+        let text = format!("{share} {outcomes} in the last 10 s; see `cleave trace ls --status error`");
         Concern::new("calls", format!("{} -> {}", edge.caller, edge.callee), text)
     })
 }

@@ -10,7 +10,7 @@ use cleave_protocol::api::edge_costs::{EdgeCosts, EdgeCostsQuery, FailedTraces};
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::external_edges::ExternalEdgesQuery;
 use cleave_protocol::api::traces::TraceQuery;
-use cleave_protocol::{HandlerName, edge_name};
+use cleave_protocol::{ErrorCounts, HandlerName, edge_name};
 use cleave_router::edges::EdgeKey;
 use cleave_traces::{cost_report, cost_report_for_period};
 use tokio::time::Instant;
@@ -90,6 +90,14 @@ fn search_keys(edges: &[Edge]) -> Vec<(String, Option<HandlerName>)> {
     keys.collect()
 }
 
+async fn count_traces(context: &Context, search: TraceQuery) -> Result<FailedTraces, ApiError> {
+    let counted = TraceQuery {
+        limit: Some(FailedTraces::COUNTED_MAX),
+        ..search
+    };
+    Ok((&context.traces.list(&counted).await?).into())
+}
+
 async fn compute_for_period(context: &Context, query: EdgeCostsQuery) -> Result<EdgeCosts, ApiError> {
     let listed = edge_list(context).await;
     let requests = context
@@ -102,11 +110,16 @@ async fn compute_for_period(context: &Context, query: EdgeCostsQuery) -> Result<
         let key = EdgeKey::new(&edge.caller, &edge.callee, &edge.interface);
         edge.period_rate_per_s = context.edges.rate_between(&key, query.since, query.until);
 
-        let failures = TraceQuery {
-            limit: Some(FailedTraces::COUNTED_MAX),
-            ..edge.failure_query(query.since, query.until)
-        };
-        edge.period_failures = Some((&context.traces.list(&failures).await?).into());
+        let all = count_traces(context, edge.failure_query(None, query.since, query.until)).await?;
+        edge.period_failures = Some(all);
+        if all.traces > 0 {
+            let mut counts = [0; ErrorCounts::OUTCOMES.len()];
+            for (count, outcome) in counts.iter_mut().zip(ErrorCounts::OUTCOMES) {
+                let search = edge.failure_query(Some(outcome), query.since, query.until);
+                *count = u64::from(count_traces(context, search).await?.traces);
+            }
+            edge.period_failures_by_outcome = counts.into();
+        }
     }
     costs.now_unix_ms = context.recorder.clock().now_ms();
     Ok(costs)

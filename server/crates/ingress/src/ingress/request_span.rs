@@ -35,8 +35,8 @@ pub(super) struct RequestSpan<'r> {
     inbound: Option<TraceContext>,
     /// The parent of the request's calls.
     pub(super) trace: TraceContext,
-    /// True if the request was refused because its handler is stopped.
-    pub(super) is_stopped: bool,
+    /// The outcome of its call, if that has an error. A status alone does not tell it.
+    pub(super) outcome: Option<Outcome>,
     span: Option<OpenSpan>,
     has_ended: bool,
 }
@@ -53,7 +53,7 @@ impl<'r> RequestSpan<'r> {
             began,
             inbound,
             trace: context.sampler.sample(inbound),
-            is_stopped: false,
+            outcome: None,
             span: None,
             has_ended: false,
         };
@@ -68,6 +68,12 @@ impl<'r> RequestSpan<'r> {
 
     pub(super) fn propagated(&self) -> Propagated {
         Propagated::of_request(self.request.headers(), self.inbound.is_some())
+    }
+
+    /// Returns the outcome with which a request with a server error is counted. A function's own error is a failure then.
+    pub(super) fn failure(&self, status: &SpanStatus) -> Outcome {
+        let outcome = self.outcome.unwrap_or_else(|| Outcome::of_status(status, false));
+        if outcome.is_failure() { outcome } else { Outcome::Failed }
     }
 
     /// Adds the headers of the trace to the response. A streamed body keeps the span open until its end.
@@ -87,8 +93,8 @@ impl<'r> RequestSpan<'r> {
             .attributes
             .push((fields::HTTP_RESPONSE_STATUS_CODE.into(), code));
         record.status = status;
-        if self.is_stopped {
-            record.set_outcome(Outcome::Stopped);
+        if let Some(outcome) = self.outcome {
+            record.set_outcome(outcome);
         }
         self.add_route(record);
 

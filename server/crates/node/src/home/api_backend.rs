@@ -159,7 +159,7 @@ impl HomeState for Home {
         let folder = self.handlers_folder();
         // Fails only if the working directory was deleted.
         let folder = std::path::absolute(&folder).unwrap_or(folder);
-        let (requests_per_s, failed_requests_per_s) = self.edges.request_rates();
+        let requests = self.edges.request_rates();
         Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             build: Build::CURRENT,
@@ -173,8 +173,9 @@ impl HomeState for Home {
             sampling: self.sampler.mode().to_string(),
             started_unix_ms: self.nodes.started_unix_ms,
             start_id: self.start_id.clone(),
-            requests_per_s,
-            failed_requests_per_s,
+            requests_per_s: requests.calls_per_s,
+            failed_requests_per_s: requests.errors_per_s,
+            recent_errors: requests.errors,
             refused_requests_per_s: self.edges.refusal_rate(),
             requests: None,
             experiment: None,

@@ -7,6 +7,7 @@ use super::edges::EdgeQueue;
 use super::external_edges::ExternalEdges;
 use super::traces::{TracePage, TraceQuery};
 use crate::name::{HandlerName, InterfaceName, edge_name};
+use crate::outcome::{ErrorCounts, Outcome};
 use crate::span::CallerStages;
 use crate::transport::{Transport, TransportChoice, TransportOptions};
 
@@ -69,11 +70,17 @@ pub struct EdgeCost {
     pub configured_transport: Option<TransportOptions>,
     /// Number of calls since the start.
     pub calls: u64,
-    /// Number of failed calls since the start.
+    /// Number of calls with an error since the start.
     pub errors: u64,
-    /// Stored traces of the requested period in which a call has failed. Absent without a period.
+    /// The same by outcome. Absent without errors.
+    #[serde(default, skip_serializing_if = "ErrorCounts::is_empty")]
+    pub errors_by_outcome: ErrorCounts,
+    /// Stored traces of the requested period in which a call has an error. Absent without a period.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub period_failures: Option<FailedTraces>,
+    /// The same by the outcome of that call, at most 500 of each. A trace can count for several. Absent if there are none.
+    #[serde(default, skip_serializing_if = "ErrorCounts::is_empty")]
+    pub period_failures_by_outcome: ErrorCounts,
     /// Calls per second over the last ten seconds.
     pub rate_per_s: f64,
     /// Calls per second in the part of the requested period that is within the last hour. Absent if there is none.
@@ -127,11 +134,15 @@ impl From<&TracePage> for FailedTraces {
 pub const SAMPLE_REQUESTS_MIN: u32 = 5;
 
 impl EdgeCost {
-    /// Returns the search for the traces of a period that have a failed call along this edge. Like `errors`, it leaves out
-    /// the calls that their caller has cancelled, and those of experiments.
-    pub fn failure_query(&self, from: Option<u64>, to: Option<u64>) -> TraceQuery {
+    /// Returns the search for the traces of a period in which a call along this edge has an error, or this `outcome`. Like
+    /// `errors`, it leaves out the calls that their caller has cancelled, and those of experiments.
+    pub fn failure_query(&self, outcome: Option<Outcome>, from: Option<u64>, to: Option<u64>) -> TraceQuery {
         let (edge, callee) = (edge_name(&self.caller, &self.interface), &self.callee);
-        let failed = "status = error && code != cancelled && .cleave.side = nil";
+        let ending = match outcome {
+            Some(outcome) => format!("outcome = {outcome}"),
+            None => "status = error".to_owned(),
+        };
+        let failed = format!("{ending} && code != cancelled && .cleave.side = nil");
         TraceQuery {
             q: Some(format!(
                 "{{ edge = \"{edge}\" && peer = \"{callee}\" && {failed} }}"

@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::policies::PolicyAction;
-use crate::EdgePattern;
 use crate::name::{HandlerName, InterfaceName};
 use crate::policy::{BreakerState, EdgePolicy, PolicyStatus};
 use crate::transport::{Transport, TransportOptions};
+use crate::{EdgePattern, ErrorCounts};
 
 /// Delivery of an edge's calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,15 +75,21 @@ pub struct Edge {
     pub configured_transport: Option<TransportOptions>,
     /// Number of calls since the start.
     pub calls: u64,
-    /// Number of failed calls, including HTTP responses with a status of 500 or more.
+    /// Number of calls with an error, including HTTP responses with a status of 500 or more.
     pub errors: u64,
+    /// The same by outcome. Absent without errors.
+    #[serde(default, skip_serializing_if = "ErrorCounts::is_empty")]
+    pub errors_by_outcome: ErrorCounts,
     /// Number of calls that returned `err`.
     #[serde(rename = "errs")]
     pub returned_errors: u64,
     /// Calls per second over the last ten seconds.
     pub rate_per_s: f64,
-    /// Failed calls per second over the last ten seconds.
+    /// Calls with an error per second over the last ten seconds.
     pub error_rate_per_s: f64,
+    /// Numbers of these calls by outcome. Absent if there are none.
+    #[serde(default, skip_serializing_if = "ErrorCounts::is_empty")]
+    pub recent_errors: ErrorCounts,
     /// Total size of the arguments since the start.
     pub bytes_in: u64,
     /// Total size of the results since the start.

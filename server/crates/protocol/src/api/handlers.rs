@@ -8,6 +8,7 @@ use super::composition::Composition;
 use super::dependents::Dependents;
 pub use super::next_steps::{NextStep, NextStepKind};
 use super::wit::Interface;
+use crate::ErrorCounts;
 use crate::control::{InstanceEnds, InstancePolicy, Limits};
 use crate::grants::Grants;
 use crate::name::{HandlerName, InterfaceName, NodeName};
@@ -385,8 +386,11 @@ crate::enum_names!(InstancePolicy {
 pub struct HandlerStats {
     /// Number of calls since the start. A queued call counts when it is delivered.
     pub calls: u64,
-    /// Number of failed calls since the start.
+    /// Number of calls with an error since the start.
     pub errors: u64,
+    /// The same by outcome. Absent without errors.
+    #[serde(default, skip_serializing_if = "ErrorCounts::is_empty")]
+    pub errors_by_outcome: ErrorCounts,
     /// True if faults have been injected since the start, so that `errors` can include their failures.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub includes_faults: bool,

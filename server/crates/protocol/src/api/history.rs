@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ErrorCounts;
 use crate::name::{HandlerName, InterfaceName, NodeName};
 use crate::transport::Transport;
 
@@ -52,12 +53,35 @@ pub struct EdgeHistory {
     pub transport: Transport,
     /// Number of completed calls.
     pub calls: Vec<u32>,
-    /// Number of failed calls. Empty if none failed.
+    /// Number of calls with an error. Empty if there are none.
     pub errors: Vec<u32>,
+    /// The same by outcome, only for the buckets that have errors.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub errors_by_outcome: Vec<BucketErrors>,
     /// Median latency; 0 without calls.
     pub p50_ns: Vec<u64>,
     /// 99th percentile of the latency; 0 without calls.
     pub p99_ns: Vec<u64>,
+}
+
+impl EdgeHistory {
+    /// Returns the errors of the bucket with this index.
+    pub fn errors_at(&self, bucket: u32) -> ErrorCounts {
+        let found = self
+            .errors_by_outcome
+            .iter()
+            .find(|errors| errors.bucket == bucket);
+        found.map_or_default(|errors| errors.counts)
+    }
+}
+
+/// The errors of an edge in one bucket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct BucketErrors {
+    /// Index of the bucket.
+    pub bucket: u32,
+    pub counts: ErrorCounts,
 }
 
 /// State change of a node.

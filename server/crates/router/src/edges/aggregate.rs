@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::control::EdgeMetrics;
-use cleave_protocol::{HandlerName, NodeName, Transport};
+use cleave_protocol::{ErrorCounts, HandlerName, NodeName, Transport};
 
 use super::counters::{CounterTotals, EdgeCounters};
 use super::latencies::{EdgeLatencies, Growth, Period};
-use super::rate::EdgeRate;
+use super::rate::{EdgeRate, Rates};
 use super::{EDGES_MAX, EdgeKey, Latencies};
 
 /// Number of earlier placements for which a late report still counts in the percentiles.
@@ -34,13 +34,13 @@ pub(super) struct Aggregate {
     pub(super) node_generations: HashMap<NodeName, u64>,
 }
 
-/// Numbers of calls and of failed calls.
+/// Numbers of calls and of their errors.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     pub(super) calls: u64,
-    pub(super) errors: u64,
-    /// Both per second, at the last sample.
-    pub(super) per_second: (f64, f64),
+    pub(super) errors: ErrorCounts,
+    /// At the last sample.
+    pub(super) rates: Rates,
     rate: EdgeRate,
 }
 
@@ -48,8 +48,8 @@ pub(super) struct Tally {
 #[derive(Debug, Default)]
 pub(super) struct AggregateEdge {
     local: Option<Arc<EdgeCounters>>,
-    /// The calls and failed calls of `local` that are part of `tally`.
-    local_counts: (u64, u64),
+    /// The calls and errors of `local` that are part of `tally`.
+    local_counts: (u64, ErrorCounts),
     /// Totals of the other nodes.
     remote: Option<CounterTotals>,
     tally: Tally,
@@ -90,7 +90,7 @@ impl Aggregate {
 
             let remote = edge.remote.get_or_insert_default();
             remote.combine(&now, u64::saturating_add);
-            let before = before.map_or((0, 0), |before| {
+            let before = before.map_or_default(|before| {
                 remote.combine(before, u64::saturating_sub);
                 (before.calls, before.errors)
             });
@@ -146,8 +146,14 @@ impl Aggregate {
         self.count(key, counters.transport(), before, now);
     }
 
-    /// Adds the growth of a node's calls and failed calls.
-    fn count(&mut self, key: &EdgeKey, transport: Transport, before: (u64, u64), now: (u64, u64)) {
+    /// Adds the growth of a node's calls and errors.
+    fn count(
+        &mut self,
+        key: &EdgeKey,
+        transport: Transport,
+        before: (u64, ErrorCounts),
+        now: (u64, ErrorCounts),
+    ) {
         let Some(edge) = self.edges.get_mut(key).filter(|_| now != before) else {
             return;
         };
@@ -156,7 +162,7 @@ impl Aggregate {
             (transport != Transport::Queue).then(|| self.callees.entry(key.callee.clone()).or_default());
         for tally in callee.into_iter().chain([&mut edge.tally]) {
             tally.calls += now.0 - before.0;
-            tally.errors += now.1.saturating_sub(before.1);
+            tally.errors += now.1.since(before.1);
         }
     }
 
@@ -164,7 +170,7 @@ impl Aggregate {
     pub(super) fn sample(&mut self, now_ns: u64) {
         let of_edges = self.edges.values_mut().map(|edge| &mut edge.tally);
         for tally in of_edges.chain(self.callees.values_mut()) {
-            tally.per_second = tally.rate.sample(now_ns, tally.calls, tally.errors);
+            tally.rates = tally.rate.sample(now_ns, tally.calls, tally.errors);
         }
     }
 
@@ -184,17 +190,19 @@ impl Aggregate {
 
         let edges = self.totals().map(|(key, totals, transport)| {
             let edge = &self.edges[&key];
-            let (rate_per_s, error_rate_per_s) = edge.tally.per_second;
+            let rates = edge.tally.rates;
             Edge {
                 caller: key.caller,
                 callee: key.callee,
                 interface: key.interface,
                 transport,
                 calls: totals.calls(),
-                errors: totals.errors,
+                errors: totals.errors.total(),
+                errors_by_outcome: totals.errors,
                 returned_errors: totals.errs,
-                rate_per_s,
-                error_rate_per_s,
+                rate_per_s: rates.calls_per_s,
+                error_rate_per_s: rates.errors_per_s,
+                recent_errors: rates.errors,
                 bytes_in: totals.bytes_in,
                 bytes_out: totals.bytes_out,
                 latency_ns: edge.latencies.of(&self.active),

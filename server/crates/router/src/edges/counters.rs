@@ -10,11 +10,11 @@ use std::time::Duration;
 use cleave_call::policy::EdgeState;
 use cleave_call::telemetry::{ALWAYS_SLOW, ProblemBudget};
 use cleave_common::histogram::{BUCKETS, Histogram, bucket, upper};
-use cleave_protocol::Transport;
 use cleave_protocol::control::EdgeMetrics;
+use cleave_protocol::{ErrorCounts, Outcome, Transport};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{CallStatus, CompletedCall, Latencies};
+use super::{CompletedCall, Latencies};
 
 /// Number of stripes. Each takes 10 KiB and is allocated when its first thread records a call.
 const STRIPES: usize = 4;
@@ -43,7 +43,8 @@ pub struct EdgeCounters {
 #[repr(align(128))]
 struct Stripe {
     calls: AtomicU64,
-    errors: AtomicU64,
+    /// In the order of [`ErrorCounts::OUTCOMES`].
+    errors: [AtomicU64; ErrorCounts::OUTCOMES.len()],
     errs: AtomicU64,
     bytes_in: AtomicU64,
     bytes_out: AtomicU64,
@@ -65,7 +66,7 @@ pub(super) struct Reading {
 /// Sum of the counters of one edge.
 #[derive(Debug, Clone, Default)]
 pub(super) struct CounterTotals {
-    pub(super) errors: u64,
+    pub(super) errors: ErrorCounts,
     pub(super) errs: u64,
     pub(super) bytes_in: u64,
     pub(super) bytes_out: u64,
@@ -80,7 +81,7 @@ impl CounterTotals {
 
     /// Adds or subtracts the counters of another node.
     pub(super) fn combine(&mut self, metrics: &EdgeMetrics, operation: fn(u64, u64) -> u64) {
-        self.errors = operation(self.errors, metrics.errors);
+        self.errors = self.errors.combine(metrics.errors, operation);
         self.errs = operation(self.errs, metrics.returned_errors);
         self.bytes_in = operation(self.bytes_in, metrics.bytes_in);
         self.bytes_out = operation(self.bytes_out, metrics.bytes_out);
@@ -112,10 +113,9 @@ impl EdgeCounters {
         stripe.buckets[bucket(call.latency_ns)].fetch_add(1, Ordering::Relaxed);
         stripe.bytes_in.fetch_add(call.bytes_in, Ordering::Relaxed);
         stripe.bytes_out.fetch_add(call.bytes_out, Ordering::Relaxed);
-        match call.outcome {
-            CallStatus::Ok => {}
-            CallStatus::Err => drop(stripe.errs.fetch_add(1, Ordering::Relaxed)),
-            CallStatus::Failed => drop(stripe.errors.fetch_add(1, Ordering::Relaxed)),
+        if !call.outcome.is_success() {
+            let counter = ErrorCounts::index(call.outcome).map_or(&stripe.errs, |at| &stripe.errors[at]);
+            counter.fetch_add(1, Ordering::Relaxed);
         }
         if stripe.recent_max_ns.load(Ordering::Relaxed) < call.latency_ns {
             stripe.recent_max_ns.fetch_max(call.latency_ns, Ordering::Relaxed);
@@ -128,7 +128,7 @@ impl EdgeCounters {
     }
 
     /// Records a call without arguments and result.
-    pub(crate) fn record_empty(&self, transport: Transport, outcome: CallStatus, latency: Duration) {
+    pub(crate) fn record_empty(&self, transport: Transport, outcome: Outcome, latency: Duration) {
         self.record(CompletedCall {
             transport,
             outcome,
@@ -169,18 +169,17 @@ impl EdgeCounters {
     /// Returns the number of calls that were answered.
     pub(crate) fn successes(&self) -> u64 {
         let (calls, errors) = self.calls_and_errors();
-        calls.saturating_sub(errors)
+        calls.saturating_sub(errors.total())
     }
 
-    /// Returns the numbers of calls and failed calls, without summing the histogram.
-    pub(super) fn calls_and_errors(&self) -> (u64, u64) {
-        self.initialized_stripes()
-            .fold((0, 0), |(calls, errors), stripe| {
-                (
-                    calls + stripe.calls.load(Ordering::Relaxed),
-                    errors + stripe.errors.load(Ordering::Relaxed),
-                )
-            })
+    /// Returns the numbers of calls and of their errors, without summing the histogram.
+    pub(super) fn calls_and_errors(&self) -> (u64, ErrorCounts) {
+        let (mut calls, mut errors) = (0, ErrorCounts::default());
+        for stripe in self.initialized_stripes() {
+            calls += stripe.calls.load(Ordering::Relaxed);
+            errors += stripe.error_counts();
+        }
+        (calls, errors)
     }
 
     /// Sums all counters over the stripes.
@@ -209,7 +208,7 @@ impl EdgeCounters {
 
     pub(super) fn add_to(&self, totals: &mut CounterTotals) {
         for stripe in self.initialized_stripes() {
-            totals.errors += stripe.errors.load(Ordering::Relaxed);
+            totals.errors += stripe.error_counts();
             totals.errs += stripe.errs.load(Ordering::Relaxed);
             totals.bytes_in += stripe.bytes_in.load(Ordering::Relaxed);
             totals.bytes_out += stripe.bytes_out.load(Ordering::Relaxed);
@@ -255,10 +254,14 @@ impl EdgeCounters {
 }
 
 impl Stripe {
+    fn error_counts(&self) -> ErrorCounts {
+        ErrorCounts::from(self.errors.each_ref().map(|count| count.load(Ordering::Relaxed)))
+    }
+
     fn new() -> Self {
         Self {
             calls: AtomicU64::new(0),
-            errors: AtomicU64::new(0),
+            errors: Default::default(),
             errs: AtomicU64::new(0),
             bytes_in: AtomicU64::new(0),
             bytes_out: AtomicU64::new(0),

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use cleave_common::histogram::{Histogram, middle};
 use cleave_protocol::api::history::{
-    EdgeHistory, History as HistoryResponse, NodeChange, NodeEvent, PlacementSnapshot,
+    BucketErrors, EdgeHistory, History as HistoryResponse, NodeChange, NodeEvent, PlacementSnapshot,
 };
 use cleave_protocol::api::nodes::{Node, NodeState};
 use cleave_protocol::api::placement::PlacementStatus;
-use cleave_protocol::{HandlerName, NodeName, Transport};
+use cleave_protocol::{ErrorCounts, HandlerName, NodeName, Transport};
 
 use super::EdgeKey;
 use super::counters::CounterTotals;
@@ -21,7 +21,7 @@ use super::counters::CounterTotals;
 const BUCKET_MS: u64 = 10_000;
 /// Number of buckets: one hour.
 const BUCKETS_MAX: u64 = 360;
-/// Maximum number of edges. Each takes about 25 KB, so 13 MB in total.
+/// Maximum number of edges. Each takes about 42 KB, so 22 MB in total.
 const EDGES_MAX: usize = 512;
 /// Maximum number of events. It is enough for one hour of a node that dies every few seconds.
 const EVENTS_MAX: usize = 1_000;
@@ -51,7 +51,7 @@ pub(super) struct History {
 pub(super) struct EdgeSeries {
     /// Latencies at the beginning of the open bucket.
     latency_before: Histogram,
-    errors_before: u64,
+    errors_before: ErrorCounts,
     points: VecDeque<Point>,
 }
 
@@ -60,7 +60,7 @@ pub(super) struct EdgeSeries {
 struct Point {
     bucket: u64,
     calls: u32,
-    errors: u32,
+    errors: ErrorCounts,
     p50_ns: u64,
     p99_ns: u64,
     transport: Transport,
@@ -260,7 +260,7 @@ impl History {
 impl EdgeSeries {
     /// Returns the point of the bucket that ends now, or `None` if it had no calls.
     fn close_bucket(&mut self, bucket: u64, counts: CounterTotals, transport: Transport) -> Option<Point> {
-        let errors = counts.errors.saturating_sub(self.errors_before);
+        let errors = counts.errors.since(self.errors_before);
         self.errors_before = counts.errors;
         let mut since = counts.latency.clone();
         for (now, before) in since.buckets.iter_mut().zip(&self.latency_before.buckets) {
@@ -272,7 +272,7 @@ impl EdgeSeries {
         (calls > 0).then(|| Point {
             bucket,
             calls: u32::try_from(calls).unwrap_or(u32::MAX),
-            errors: u32::try_from(errors).unwrap_or(u32::MAX),
+            errors,
             p50_ns: at(500),
             p99_ns: at(990),
             transport,
@@ -292,10 +292,12 @@ impl EdgeSeries {
             transports: vec![last_transport; length],
             transport: last_transport,
             calls: vec![0; length],
-            errors: vec![0; length],
+            errors: Vec::new(),
+            errors_by_outcome: Vec::new(),
             p50_ns: vec![0; length],
             p99_ns: vec![0; length],
         };
+        let mut errors = vec![ErrorCounts::default(); length];
         for point in self.points.iter().filter(|point| point.bucket >= first) {
             let Ok(at) = usize::try_from((point.bucket - first) / factor) else {
                 continue;
@@ -309,11 +311,17 @@ impl EdgeSeries {
             }
             history.p99_ns[at] = history.p99_ns[at].max(point.p99_ns);
             history.calls[at] = history.calls[at].saturating_add(point.calls);
-            history.errors[at] = history.errors[at].saturating_add(point.errors);
+            errors[at] += point.errors;
             history.transports[at] = point.transport;
         }
-        if history.errors.iter().all(|errors| *errors == 0) {
-            history.errors.clear();
+        if errors.iter().any(|counts| !counts.is_empty()) {
+            let total = |counts: &ErrorCounts| u32::try_from(counts.total()).unwrap_or(u32::MAX);
+            history.errors = errors.iter().map(total).collect();
+
+            let present = (0..).zip(errors).filter(|(_, counts)| !counts.is_empty());
+            history.errors_by_outcome = present
+                .map(|(bucket, counts)| BucketErrors { bucket, counts })
+                .collect();
         }
         if history
             .transports

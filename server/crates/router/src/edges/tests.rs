@@ -13,7 +13,7 @@ fn key(caller: &str, callee: &str) -> EdgeKey {
 fn completed(latency_ns: u64) -> CompletedCall {
     CompletedCall {
         transport: Transport::Direct,
-        outcome: CallStatus::Ok,
+        outcome: Outcome::Succeeded,
         latency_ns,
         bytes_in: 10,
         bytes_out: 100,
@@ -43,11 +43,11 @@ fn outcomes_are_counted_separately() {
     let cart = key("frontend", "cart");
     edges.counters(&cart).record(completed(1_000));
     edges.counters(&cart).record(CompletedCall {
-        outcome: CallStatus::Err,
+        outcome: Outcome::ReturnedError,
         ..completed(2_000)
     });
     edges.counters(&cart).record(CompletedCall {
-        outcome: CallStatus::Failed,
+        outcome: Outcome::Failed,
         transport: Transport::Quic,
         ..completed(3_000)
     });
@@ -62,6 +62,35 @@ fn outcomes_are_counted_separately() {
     assert_eq!(edge.latency_ns.max, 3_000);
     assert!(edge.latency_ns.p50.abs_diff(2_000) <= 2_000 / 64);
     assert_eq!((edge.rate_per_s, edge.error_rate_per_s), (0.3, 0.1));
+}
+
+#[test]
+fn errors_of_all_nodes_keep_their_outcomes() {
+    let edges = edges();
+    let cart = key("frontend", "cart");
+    let with = |outcome| CompletedCall {
+        outcome,
+        ..completed(1_000)
+    };
+    edges.counters(&cart).record(with(Outcome::Stopped));
+
+    // The second report has the calls of the first one too.
+    let calls = ErrorCounts::OUTCOMES.map(|outcome| (&cart, with(outcome)));
+    edges.merge(&node("frontend"), 1, node_metrics(&calls[..2]));
+    edges.merge(&node("frontend"), 1, node_metrics(&calls));
+
+    let edge = edges.snapshot().remove(0);
+    let expected = ErrorCounts {
+        failed: 1,
+        refused: 1,
+        stopped: 2,
+        retried: 1,
+    };
+    assert_eq!(
+        (edge.errors, edge.errors_by_outcome, edge.recent_errors),
+        (5, expected, expected)
+    );
+    assert_eq!(edges.updated().callees[&cart.callee].errors, expected);
 }
 
 #[test]
@@ -231,13 +260,19 @@ fn requests_have_rates_and_a_history_but_no_edge() {
     let edges = Edges::new(clock.clone());
     edges.sample();
     for request in 0..200 {
-        edges.count_request(Duration::from_millis(1), request < 158);
+        let outcome = if request < 158 { Outcome::Refused } else { Outcome::Succeeded };
+        edges.count_request(Duration::from_millis(1), outcome);
     }
     clock.advance(Duration::from_secs(10));
     edges.sample();
-    assert_eq!(edges.request_rates(), (20.0, 15.8));
+    let rates = edges.request_rates();
+    assert_eq!(
+        (rates.calls_per_s, rates.errors_per_s, rates.errors.refused),
+        (20.0, 15.8, 158)
+    );
     let history = edges.recent_history(1);
     let requests = history.requests.unwrap();
+    assert_eq!(requests.errors_at(0), rates.errors);
     assert_eq!((requests.calls, requests.errors), (vec![200], vec![158]));
     assert!(history.edges.is_empty() && edges.snapshot().is_empty());
 }

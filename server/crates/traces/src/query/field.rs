@@ -23,6 +23,7 @@ pub enum Column {
     Edge,
     Duration,
     Status,
+    Outcome,
     Kind,
     Transport,
     Cold,
@@ -56,6 +57,16 @@ pub enum ValueKind {
 }
 
 pub(super) const STATUSES: [&str; 3] = ["ok", "err", "error"];
+/// Names in the order of [`cleave_protocol::Outcome`].
+pub(super) const OUTCOMES: [&str; cleave_protocol::Outcome::ALL.len()] = [
+    "succeeded",
+    "retried",
+    "returned-error",
+    "failed",
+    "refused",
+    "stopped",
+    "dead",
+];
 /// Names in the order of [`cleave_protocol::SpanKind`].
 pub const KINDS: [&str; 5] = ["internal", "server", "client", "producer", "consumer"];
 const TRANSPORTS: &[&str] = &["direct", "quic", "queue", "codec", "uds", "tcp", "external"];
@@ -63,7 +74,7 @@ const TRANSPORTS: &[&str] = &["direct", "quic", "queue", "codec", "uds", "tcp", 
 pub(crate) const PLACEMENTS: [&str; 3] = ["together", "apart", "groups"];
 
 /// Names of each column. The first one is used for printing; the others are from TraceQL and OpenTelemetry.
-const NAMES: [(Column, &[&str]); 23] = [
+const NAMES: [(Column, &[&str]); 24] = [
     (Column::Name, &["name", "span:name", "function"]),
     (Column::Handler, &["handler", "service.name", "service"]),
     (Column::Node, &["node"]),
@@ -71,6 +82,7 @@ const NAMES: [(Column, &[&str]); 23] = [
     (Column::Edge, &["edge", "cleave.edge"]),
     (Column::Duration, &["duration", "span:duration"]),
     (Column::Status, &["status", "span:status"]),
+    (Column::Outcome, &["outcome"]),
     (Column::Kind, &["kind", "span:kind"]),
     (Column::Transport, &["transport"]),
     (Column::Cold, &["cold"]),
@@ -134,6 +146,7 @@ impl Field {
         match column {
             Column::Duration | Column::RootDuration | Column::TraceDuration => ValueKind::Duration,
             Column::Status | Column::RootStatus => ValueKind::Keywords(&STATUSES),
+            Column::Outcome => ValueKind::Keywords(&OUTCOMES),
             Column::Kind => ValueKind::Keywords(&KINDS),
             Column::Transport => ValueKind::Keywords(TRANSPORTS),
             Column::Placement => ValueKind::Keywords(&PLACEMENTS),

@@ -353,7 +353,9 @@ impl RootSpan {
             node: facts.string_ids.node,
             duration_ns: facts.duration_ns,
             outcome: facts.outcome,
-            error: facts.failure.map(|(code, message)| format!("{code}: {message}")),
+            error: facts
+                .failure
+                .map(|(code, message)| facts.outcome.reason(code, message)),
             http_status: facts.http_status,
         }
     }

@@ -286,7 +286,8 @@ fn failure_message(span: &Span) -> Option<String> {
         .peer
         .as_ref()
         .filter(|_| matches!(span.kind, SpanKind::Client | SpanKind::Consumer));
-    Some(format!("{}: {code}: {message}", callee.unwrap_or(&span.handler)))
+    let reason = span.outcome().reason(*code, message);
+    Some(format!("{}: {reason}", callee.unwrap_or(&span.handler)))
 }
 
 /// Returns the rows above a row.

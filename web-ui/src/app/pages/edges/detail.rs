@@ -75,7 +75,7 @@ pub fn row(
             <div class="costs-detail">
                 {deleted}
                 <div>{part(stages)}</div>
-                <div class="stack">{part(transport_costs)} {queue_note(edge)} {policy} {links(edge, period, failures::link(edge, period, costs))}</div>
+                <div class="stack">{part(transport_costs)} {queue_note(edge)} {policy} {links(edge, period, failures::links(edge, period, costs))}</div>
             </div>
             {activity}
         </td></tr>

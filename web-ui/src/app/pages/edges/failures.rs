@@ -1,30 +1,47 @@
-//! Link to the failed traces of an edge. Its number comes from the search to which it leads.
+//! Links to the traces of an edge with each kind of error. The number of a link comes from the search to which it leads.
 
 use cleave_protocol::api::edge_costs::{EdgeCost, EdgeCosts, FailedTraces};
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::traces::TraceQuery;
+use cleave_protocol::{ErrorCounts, Outcome};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use crate::app::api;
 use crate::app::live::FetchState;
 use crate::app::optional::OptionalSignal;
+use crate::headlines::sentence_case;
 use crate::period::Period;
 use crate::route::Route;
 use crate::{edge_costs, format};
 
-/// Returns the link, or nothing if the edge has no failures in the period.
-pub fn link(
+/// Returns a link for each outcome that the errors of the edge have in the period.
+pub fn links(
     edge: Memo<Option<EdgeCost>>,
     period: Memo<Period>,
     costs: RwSignal<FetchState<EdgeCosts>>,
 ) -> AnyView {
+    ErrorCounts::OUTCOMES
+        .map(|outcome| link(outcome, edge, period, costs))
+        .into_any()
+}
+
+fn link(
+    outcome: Outcome,
+    edge: Memo<Option<EdgeCost>>,
+    period: Memo<Period>,
+    costs: RwSignal<FetchState<EdgeCosts>>,
+) -> AnyView {
+    let count = move |edge: &EdgeCost| {
+        let mut errors = edge_costs::errors(edge).present();
+        errors.find_map(|(present, count)| (present == outcome).then_some(count))
+    };
     let query = move || {
         let (from, to) = costs.map(|costs| match period.get() {
             Period::Newest => (Some(costs.counted_since_unix_ms), None),
             chosen => chosen.range(costs.now_unix_ms),
         })?;
-        edge.and_then(|edge| edge_costs::failures(edge).map(|_| edge.failure_query(from, to)))
+        edge.and_then(|edge| count(edge).map(|_| edge.failure_query(Some(outcome), from, to)))
     };
 
     let found: RwSignal<Option<FailedTraces>> = RwSignal::new(None);
@@ -40,28 +57,25 @@ pub fn link(
         });
     });
 
-    let label = move || {
-        found
-            .get()
-            .map_or_else(|| "Failed traces".to_owned(), edge_costs::failed_traces)
+    let label = move || match found.get() {
+        Some(found) => edge_costs::traces_with(outcome, found.traces.into(), found.is_cut),
+        None => sentence_case(&format!("{} traces", outcome.label())),
     };
     // The counters of the edge cover all calls, but only some have a trace.
     let remark = move || {
-        let calls = edge
-            .map(|edge| edge.errors)
-            .filter(|_| period.get() == Period::Newest)?;
+        let calls = edge.and_then(count).filter(|_| period.get() == Period::Newest)?;
         let is_fewer = found
             .get()
             .is_some_and(|found| !found.is_cut && u64::from(found.traces) < calls);
-        let calls = format::plural(calls, "call has", "calls have");
-        let text = format!("{calls} failed. A trace can have several, and not all traces are stored.");
+        let calls = format::plural(calls, "call", "calls");
+        let text = format!("{calls} in all. A trace can have several, and not all traces are stored.");
         is_fewer.then(|| view! { <span class="small soft">{text}</span> })
     };
     let has_failures = Memo::new(move |_| query().is_some());
     let href = move || query().map(|query| Route::Traces(query).path());
     (move || {
         has_failures.get().then(
-            || view! { <a class="btn small" data-action="failed-traces" href=href>{label}</a> {remark} },
+            || view! { <a class="btn small" data-action=format!("{outcome}-traces") href=href>{label}</a> {remark} },
         )
     })
     .into_any()

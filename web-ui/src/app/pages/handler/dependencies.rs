@@ -33,9 +33,9 @@ const COLUMNS: [Column<'static>; 6] = [
         "99th percentile of the same latencies: 1 call in 100 takes longer.",
     ),
     Column::new(
-        "failed",
+        "errors",
         "num",
-        "Failed calls since Cleave started, including HTTP responses with a status of 500 or more.",
+        "Calls with an error since Cleave started, by outcome, including HTTP responses with a status of 500 or more.",
     ),
 ];
 
@@ -105,7 +105,7 @@ fn row(edges: Memo<Vec<Edge>>, first: &Edge, other: &HandlerName) -> AnyView {
             <td class="num"><a href=Route::Traces(query).path() title="Traces with this edge">{text(|edge| format::rate(edge.rate_per_s))}</a></td>
             <td class="num wide">{text(|edge| format::latency(edge.latency_ns.p50))}</td>
             <td class="num">{text(|edge| format::latency(edge.latency_ns.p99))}</td>
-            <td class="num" class:bad=is_failing>{text(|edge| format::count(edge.errors))}</td>
+            <td class="num" class:bad=is_failing>{text(|edge| if edge.errors == 0 { "0".to_owned() } else { edge.errors_by_outcome.to_string() })}</td>
         </tr>
     }
     .into_any()

@@ -77,6 +77,7 @@ pub fn health_card(live: Live, issues: Memo<Vec<HealthIssue>>) -> AnyView {
             headlines::failing_requests(
                 status.requests_per_s,
                 status.failed_requests_per_s,
+                status.recent_errors,
                 status.refused_requests_per_s,
             )
         })
@@ -108,7 +109,7 @@ pub fn health_card(live: Live, issues: Memo<Vec<HealthIssue>>) -> AnyView {
             {move || is_healthy.get().then(|| no_issues(live))}
             <For each=keys key=Clone::clone children=move |(handler, is_failing)| health_issue(issues, handler, is_failing) />
             {move || failing.get().map(|text| view! {
-                <div class="ailment" data-failing-requests=""><h2 class="bad">"Requests are failing"</h2><p class="small soft">{text}</p></div>
+                <div class="ailment" data-failing-requests=""><h2 class="bad">"Requests are not served"</h2><p class="small soft">{text}</p></div>
             })}
             {list}
         </section>
@@ -142,7 +143,8 @@ fn health_issue(issues: Memo<Vec<HealthIssue>>, handler: HandlerName, is_failing
         status: Some("error".to_owned()),
         ..Subject::Handler(handler.clone()).trace_query()
     });
-    let traces = is_failing.then(|| view! { <a class="btn small" href=failed.path()>"Failed traces"</a> });
+    let traces =
+        is_failing.then(|| view! { <a class="btn small" href=failed.path()>"Traces with errors"</a> });
     let page = (!handler.is_external())
         .then(|| Route::Handler(handler.clone()).path())
         .map(|href| view! { <a class="btn small" href=href>"Handler"</a> });

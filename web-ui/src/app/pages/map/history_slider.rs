@@ -95,19 +95,17 @@ fn shown_period(view: MapState) -> String {
     let at = view.shown_unix_ms.get();
     view.history.map_or_default(|history| {
         let totals = history::totals(history);
-        let bucket = at.and_then(|at| history::bucket(history, at));
-        let (rate, failed) = match bucket {
-            Some(bucket) => totals.get(bucket as usize).copied().unwrap_or_default(),
-            None => return "drag to go back in time".to_owned(),
+        let Some(bucket) = at.and_then(|at| history::bucket(history, at)) else {
+            return "drag to go back in time".to_owned();
         };
+        let (rate, errors_per_s) = totals.get(bucket as usize).copied().unwrap_or_default();
         let time = shell::time_of_day(at.unwrap_or_default());
-        let failed = if failed > 0.0 {
-            format!(", {} failed", format::rate(failed))
-        } else {
-            String::new()
-        };
+        let errors: String = history::errors(history, bucket)
+            .rates(errors_per_s)
+            .map(|(outcome, per_s)| format!(", {} {}", format::rate(per_s), outcome.label()))
+            .collect();
         format!(
-            "{}, {}{failed}",
+            "{}, {}{errors}",
             time.split('.').next().unwrap_or_default(),
             format::rate(rate)
         )

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::map::MapLine;
-use cleave_protocol::{HandlerName, Transport};
+use cleave_protocol::{ErrorCounts, HandlerName, Transport};
 use leptos::prelude::*;
 
 use crate::app::live::Live;
@@ -36,7 +36,8 @@ pub struct MapLink {
     /// Latencies of the slowest edge, in ns; 0 if unknown.
     pub p50: u64,
     pub p99: u64,
-    pub failing: bool,
+    /// The errors of the shown ten seconds.
+    pub errors: ErrorCounts,
     pub depth: Option<u64>,
     pub has_open_breaker: bool,
     /// What policies do to the calls now.
@@ -54,7 +55,7 @@ impl MapLink {
             rate: 0.0,
             p50: 0,
             p99: 0,
-            failing: false,
+            errors: ErrorCounts::default(),
             depth: None,
             has_open_breaker: false,
             policy_notes: Vec::new(),
@@ -77,7 +78,11 @@ impl MapLink {
             let by = if *transport == Transport::Queue { " by queue" } else { "" };
             return format!("{from} → {to}{by}: no calls yet");
         }
-        let failing = if self.failing { ", some fail" } else { "" };
+        let failing = if self.errors.is_empty() {
+            String::new()
+        } else {
+            format!(", some {}", self.errors.labels())
+        };
         let waiting = self
             .depth
             .map_or_else(String::new, |depth| format!(", {} waiting", format::count(depth)));
@@ -172,7 +177,7 @@ pub fn links(live: Live, edges: &[Edge], imports: &BTreeSet<(HandlerName, Handle
         link.rate += edge.rate_per_s;
         link.p50 = link.p50.max(edge.latency_ns.p50);
         link.p99 = link.p99.max(edge.latency_ns.p99);
-        link.failing |= edge.error_rate_per_s > 0.0;
+        link.errors += edge.recent_errors;
         link.has_open_breaker |= edge.has_open_breaker();
         for note in edge.policy_notes() {
             if !link.policy_notes.contains(&note) {

@@ -8,7 +8,7 @@ use cleave_protocol::{ErrorCode, Transport};
 
 use super::TraceFacts;
 use super::pattern::Pattern;
-use crate::query::field::{KINDS, STATUSES};
+use crate::query::field::{KINDS, OUTCOMES, STATUSES};
 use crate::query::{Column, Field, Literal, Op};
 use crate::store::block::{Details, PackedValue, Record, flag};
 use crate::store::span_columns::{NONE, SpanColumns, is_unsampled_call};
@@ -106,6 +106,8 @@ pub(super) enum ColumnTest {
     Duration(Op, u64),
     /// Result for each status.
     Status([bool; 3]),
+    /// Result for each outcome.
+    Outcome([bool; OUTCOMES.len()]),
     /// Result for each kind.
     Kind([bool; 5]),
     /// Result for each transport. The last entry is for a missing transport.
@@ -149,6 +151,7 @@ impl ColumnTest {
                 _ => Self::Flag(0, op == Op::Unequal),
             },
             Column::Status => Self::Status(STATUSES.map(compare)),
+            Column::Outcome => Self::Outcome(OUTCOMES.map(compare)),
             Column::Kind => Self::Kind(KINDS.map(compare)),
             Column::Transport => {
                 let mut hits = [none; Transport::ALL.len() + 1];
@@ -183,6 +186,7 @@ impl ColumnTest {
             }
             Self::Duration(op, ns) => op.holds(Some(columns.duration_ns[at].cmp(ns))),
             Self::Status(hits) => hits[usize::from(columns.status(at)).min(2)],
+            Self::Outcome(hits) => hits[columns.outcome(at) as usize],
             Self::Kind(hits) => hits[columns.kind(at) as usize],
             Self::Transport(hits) => {
                 let number = columns.transport(at).map(|transport| transport as usize);

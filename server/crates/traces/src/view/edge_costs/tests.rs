@@ -73,6 +73,8 @@ fn edges_with_calls(callees: &[(&str, Transport)]) -> Vec<Edge> {
             returned_errors: 0,
             rate_per_s: 0.0,
             error_rate_per_s: 0.0,
+            errors_by_outcome: Default::default(),
+            recent_errors: Default::default(),
             bytes_in: 30,
             bytes_out: 70,
             latency_ns: Latency::default(),

@@ -264,7 +264,7 @@ impl EdgeLayer {
 }
 
 fn is_failing(link: Memo<Option<MapLink>>) -> bool {
-    link.is_some_and(|link| link.failing)
+    link.is_some_and(|link| !link.errors.is_empty())
 }
 
 fn is_queued(link: Memo<Option<MapLink>>) -> bool {
