@@ -81,7 +81,7 @@ impl Compare {
         lease: &Lease,
     ) -> anyhow::Result<()> {
         let Lease { stop, sink, .. } = lease;
-        let driver = Driver::new(&self.options, stop, sink).await?;
+        let driver = Driver::of_experiment(&self.options, lease).await?;
         let threads = driver.threads * self.sides.len();
         driver
             .work
@@ -119,7 +119,7 @@ pub async fn run(compare: &Compare, lease: &Lease) -> anyhow::Result<Report> {
         bail!("a comparison needs at least two placements");
     }
     let began = Instant::now();
-    let mut driver = Driver::new(&compare.options, &lease.stop, &lease.sink).await?;
+    let mut driver = Driver::of_experiment(&compare.options, lease).await?;
     announce_unused_network(compare, &driver).await?;
 
     // The setup of many users could use up the time limit. Each side has threads, among which they are divided.

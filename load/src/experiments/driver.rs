@@ -14,10 +14,12 @@ use cleave_load_generator::stop::Stop;
 use cleave_load_generator::worker_thread;
 use cleave_load_generator::workload::Workload;
 use cleave_protocol::api::{Build, Status};
+use http::HeaderValue;
 
 use crate::experiments::run::{Options, prepare};
 use crate::node::api::{Api, serves};
 use crate::node::edges;
+use crate::node::lease::Lease;
 use crate::node::machine::Machine;
 use crate::node::query_counter::QueryCounter;
 use crate::node::server_stats::{ServerStats, StatsReader, Traffic};
@@ -60,10 +62,23 @@ struct RequestCounts {
 impl<'d> Driver<'d> {
     /// Prepares the target, and assumes that the API of the options is its own.
     pub async fn new(options: &'d Options, stop: &'d Stop, sink: &'d Sink) -> anyhow::Result<Self> {
-        let mut driver = Self::without_status(options, stop, sink).await?;
-        let status = driver.api.status().await.context("read the status")?;
-        driver.adopt(status);
-        Ok(driver)
+        Self::without_status(options, None, stop, sink)
+            .await?
+            .with_status()
+            .await
+    }
+
+    /// Prepares an experiment with sides. No request of the preparation reaches the operator's handlers.
+    pub async fn of_experiment(options: &'d Options, lease: &'d Lease) -> anyhow::Result<Self> {
+        let side = lease.preparation_side(&options.scenario).await?;
+        let driver = Self::without_status(options, side.as_ref(), &lease.stop, &lease.sink).await?;
+        driver.with_status().await
+    }
+
+    async fn with_status(mut self) -> anyhow::Result<Self> {
+        let status = self.api.status().await.context("read the status")?;
+        self.adopt(status);
+        Ok(self)
     }
 
     fn adopt(&mut self, status: Status) {
@@ -71,8 +86,13 @@ impl<'d> Driver<'d> {
         self.build = Some(status.build);
     }
 
-    async fn without_status(options: &'d Options, stop: &'d Stop, sink: &'d Sink) -> anyhow::Result<Self> {
-        let prepared = prepare(options).await?;
+    async fn without_status(
+        options: &'d Options,
+        side: Option<&HeaderValue>,
+        stop: &'d Stop,
+        sink: &'d Sink,
+    ) -> anyhow::Result<Self> {
+        let prepared = prepare(options, side).await?;
         let api = Api::new(&options.server);
         Ok(Self {
             options,
@@ -90,13 +110,14 @@ impl<'d> Driver<'d> {
     }
 
     /// Prepares a target that need not be a Cleave, and also returns the name of its placement. If the API is not that of
-    /// the target, the name is `target`, and the meter does not use the API.
+    /// the target, the name is `target`, and the meter does not use the API. A `side` gets the requests of the preparation.
     pub async fn of_any_target(
         options: &'d Options,
+        side: Option<&HeaderValue>,
         stop: &'d Stop,
         sink: &'d Sink,
     ) -> anyhow::Result<(Self, String)> {
-        let mut driver = Self::without_status(options, stop, sink).await?;
+        let mut driver = Self::without_status(options, side, stop, sink).await?;
         let name = driver.read_server().await.unwrap_or_else(|error| {
             driver.meter = StatsReader::client_only();
             driver

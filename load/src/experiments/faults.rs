@@ -79,7 +79,7 @@ async fn measure(
 ) -> anyhow::Result<Report> {
     plan.check()?;
     Api::new(&options.server).serving_handlers(&plan.handlers).await?;
-    let driver = Driver::new(options, &lease.stop, &lease.sink).await?;
+    let driver = Driver::of_experiment(options, lease).await?;
     let threads = driver.threads * plan.sides.len();
     driver
         .work

@@ -39,7 +39,9 @@ const STOPPED: &str = "stopped before the first peak";
 /// Measures all sides one after the other. After a stop, the report covers the part that ran.
 pub async fn run(options: &Options, plan: &PeakPlan, lease: &Lease) -> anyhow::Result<Report> {
     let scenarios = plan.scenarios(&options.scenario)?;
-    let (mut driver, current) = Driver::of_any_target(options, &lease.stop, &lease.sink).await?;
+    let preparing = lease.preparation_side(&options.scenario).await?;
+    let (mut driver, current) =
+        Driver::of_any_target(options, preparing.as_ref(), &lease.stop, &lease.sink).await?;
     driver.set_up().await?;
     let running = start_sides(plan, lease, &driver.api).await?;
 

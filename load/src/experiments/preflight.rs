@@ -69,7 +69,11 @@ pub async fn suitable_rate(
     }
 
     sink(&Event::Phase("choosing a rate".to_owned()));
-    let mut work = prepare(options).await?.work;
+    let preparing = match &side {
+        Some(side) => side.lease.preparation_side(&options.scenario).await?,
+        None => None,
+    };
+    let mut work = prepare(options, preparing.as_ref()).await?.work;
     work.set_up(options.users, stop, sink).await?;
     if let Some(side) = side {
         let Some(token) = side.start().await? else {

@@ -73,7 +73,7 @@ struct Run<'r> {
 /// Runs the ranking and returns the report. After a stop, it has no verdict.
 pub async fn run(rank: &Rank, lease: &Lease) -> anyhow::Result<Report> {
     let Lease { stop, sink, .. } = lease;
-    let mut driver = Driver::new(&rank.options, stop, sink).await?;
+    let mut driver = Driver::of_experiment(&rank.options, lease).await?;
     ensure!(
         driver.sampling != "off",
         "--rank chooses its cuts from traces, and the node records none; turn on `sampling` in [traces], or measure \

@@ -129,7 +129,7 @@ pub async fn run(
     stop: &Stop,
     sink: &Sink,
 ) -> anyhow::Result<Report> {
-    let (mut driver, name) = Driver::of_any_target(options, stop, sink).await?;
+    let (mut driver, name) = Driver::of_any_target(options, None, stop, sink).await?;
     driver.phase(format!(
         "{name} · {rate_per_s} requests/s for {}",
         humantime::format_duration(duration)
@@ -160,11 +160,10 @@ pub struct Prepared {
     pub machine: Machine,
 }
 
-/// Describes the idle machine, resolves the target, reads variable values from its pages, and tries the setup.
-pub async fn prepare(options: &Options) -> anyhow::Result<Prepared> {
-    let target = Target::resolve(&options.target)
-        .await
-        .context("find the target")?;
+/// Describes the idle machine, resolves the target, reads variable values from its pages, and tries the setup. With the
+/// token of a `side`, that side gets these requests, and the setup of further users.
+pub async fn prepare(options: &Options, side: Option<&HeaderValue>) -> anyhow::Result<Prepared> {
+    let target = target_of(options, side).await.context("find the target")?;
     let machine = Machine::detect(target.is_loopback());
     let work = Arc::new(workload(options, target).await?);
     Ok(Prepared { work, machine })

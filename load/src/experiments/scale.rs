@@ -68,7 +68,7 @@ pub async fn run(options: &Options, plan: &ScalePlan, lease: &Lease) -> anyhow::
     plan.check(&handlers)?;
 
     let sides = VARIANTS.map(|variant| plan.side(variant, &handlers, &status.desired));
-    let driver = Driver::new(options, &lease.stop, &lease.sink).await?;
+    let driver = Driver::of_experiment(options, lease).await?;
     driver.set_up().await?;
     driver.phase("starting the processes of all placements".to_owned());
     let mut running = Sides::new(lease, &api, &sides).await?;

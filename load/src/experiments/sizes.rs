@@ -141,7 +141,7 @@ async fn measure(
     notes: &mut Vec<String>,
 ) -> anyhow::Result<(Sizes, Vec<ServiceUsage>)> {
     let name = &sides[side].name;
-    let whole = Driver::new(options, &lease.stop, &lease.sink).await?;
+    let whole = Driver::of_experiment(options, lease).await?;
     let mut running = Sides::new(lease, &whole.api, sides).await?;
     ensure!(running.start().await?, STOPPED);
 

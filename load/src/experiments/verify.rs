@@ -74,7 +74,7 @@ async fn run_with(verify: &Verify, lease: &Lease) -> anyhow::Result<VerifyReport
     if sides.len() < 2 {
         bail!("a verification needs at least two placements");
     }
-    let driver = Driver::new(options, stop, sink).await?;
+    let driver = Driver::of_experiment(options, lease).await?;
     driver.work.set_up(*visits, stop, sink).await?;
     let mut running = Sides::new(lease, &driver.api, sides)
         .await?

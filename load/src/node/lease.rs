@@ -10,10 +10,12 @@ use anyhow::{Context, bail};
 use cleave_client::{Client, Error};
 use cleave_load_generator::progress::{Event, Sink};
 use cleave_load_generator::stop::{self, Stop, StopHandle};
+use cleave_load_model::scenario::{Scenario, Step};
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::experiments::{
     Experiment, ExperimentKind, ExperimentProgress, LEASE_MS, NewExperiment, OutsideChange, Overlay, Side,
 };
+use cleave_protocol::api::placement::{Mode, Placement};
 use http::HeaderValue;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -25,6 +27,8 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for the start of a side.
 const START_MAX: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
+/// Name of the side that prepares a scenario.
+const PREPARATION: &str = "preparation of the scenario";
 
 /// A running experiment.
 pub struct Lease {
@@ -152,14 +156,46 @@ impl Lease {
         }
     }
 
-    /// Returns the token of the side that has started first. A plain load test has no sides.
+    /// Returns the token of the side that gets the setup of the users, and the requests that find methods and values. It
+    /// starts at the first use, and stays for the messages of these requests. A plain load test has no sides.
+    pub(crate) async fn preparation_side(&self, scenario: &Scenario) -> anyhow::Result<Option<HeaderValue>> {
+        let is_unbound = |step: &Step| step.grpc.as_ref().is_some_and(|call| call.method.get().is_none());
+        let has_requests = !scenario.setup.is_empty()
+            || !scenario.discoveries.is_empty()
+            || scenario.steps().any(is_unbound);
+        if self.shared.kind == ExperimentKind::LoadTest || !has_requests {
+            return Ok(None);
+        }
+
+        let overlay = Overlay {
+            side: PREPARATION.to_owned(),
+            placement: Some(Placement {
+                mode: Mode::Together,
+                ..Placement::default()
+            }),
+            prepares: true,
+            ..Overlay::default()
+        };
+        let accepted = self.set_overlay(&overlay).await;
+        let ready = match accepted.context("start a side that prepares the scenario")? {
+            Some(_) => self.wait_for_side(PREPARATION).await?,
+            None => None,
+        };
+        header_value(ready.context("stopped before the first measurement")?.token).map(Some)
+    }
+
+    /// Returns the token of the measured side that has started first. A plain load test has no sides.
     pub(crate) async fn base_side(&self) -> anyhow::Result<Option<HeaderValue>> {
         if self.shared.kind == ExperimentKind::LoadTest {
             return Ok(None);
         }
 
         let sides = self.shared.api.fetch(&endpoints::SIDES.at(self.id())).await?;
-        let base = sides.items.into_iter().next().context("find the base side")?;
+        let base = sides
+            .items
+            .into_iter()
+            .find(|side| side.name != PREPARATION)
+            .context("find the base side")?;
         header_value(base.token).map(Some)
     }
 

@@ -57,7 +57,7 @@ impl<'l> Sides<'l> {
 
     /// Starts all sides that do not run yet, and waits until they serve. Returns false if the stop came first.
     ///
-    /// A side gets a copy of the handlers' data folders. So the setup of the users comes before this.
+    /// A side gets a copy of the data folders in which the scenario was prepared. So the setup of the users comes before this.
     pub async fn start(&mut self) -> anyhow::Result<bool> {
         for side in 0..self.sides.len() {
             if self.lease.stop.is_stopped() || !self.set(side, &self.overlay(side)).await? {

@@ -18,23 +18,30 @@ pub(super) struct FakeSide {
     placement: Placement,
     /// The query of each request.
     queries: Vec<String>,
+    prepares: bool,
     has_ended: bool,
 }
 
 impl TestServer {
-    /// Returns the mode of each side that was started, in order.
+    /// Returns the mode of each measured side that was started, in order.
     pub fn puts(&self) -> Vec<Mode> {
         self.state
             .sides
             .lock()
             .iter()
+            .filter(|side| !side.prepares)
             .map(|side| side.placement.mode)
             .collect()
     }
 
-    /// Returns all overlays that were set, in order.
+    /// Returns all overlays that were set for measured sides, in order.
     pub fn overlays(&self) -> Vec<Overlay> {
-        self.state.overlays.lock().clone()
+        let overlays = self.state.overlays.lock();
+        overlays
+            .iter()
+            .filter(|overlay| !overlay.prepares)
+            .cloned()
+            .collect()
     }
 
     /// Returns true if a side runs.
@@ -93,6 +100,7 @@ impl State {
             name: overlay.side,
             placement,
             queries: Vec::new(),
+            prepares: overlay.prepares,
             has_ended: false,
         });
         let index = sides.len() - 1;

@@ -163,7 +163,7 @@ impl<'p> Source<'p> {
         sink(&Event::Phase(format!("starting {}", side.placement)));
 
         let measuring = async |lease: &Lease| {
-            let driver = Driver::new(&predict.options, stop, sink).await?;
+            let driver = Driver::of_experiment(&predict.options, lease).await?;
             driver.set_up().await?;
             let sides = Sides::new(lease, &self.api, std::slice::from_ref(&side)).await?;
             let mut sides = sides.with_network_everywhere();

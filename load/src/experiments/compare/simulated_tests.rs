@@ -250,7 +250,7 @@ async fn simulate(world: World, change: impl FnOnce(&mut Compare)) -> (Report, D
     let (handle, stop) = stop::channel();
     let events = Arc::clone(&world.events);
     let sink: Sink = Arc::new(move |event| events.lock().push(event.clone()));
-    let (driver, _) = Driver::of_any_target(&compare.options, &stop, &sink)
+    let (driver, _) = Driver::of_any_target(&compare.options, None, &stop, &sink)
         .await
         .unwrap();
     let began = Instant::now();

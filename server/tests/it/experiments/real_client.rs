@@ -95,6 +95,31 @@ fn comparison_calls_no_handler_of_the_operator_and_is_incomplete_until_its_fault
 }
 
 #[test]
+fn discovery_and_setup_of_a_comparison_reach_no_handler_of_the_operator() {
+    const PREPARED: &str = r#"
+        name = "prepared"
+        variables.product.discover = { path = "/", attribute = "data-product" }
+        setup = [{ path = "/cart" }]
+
+        [[operation]]
+        name = "product"
+        steps = [{ path = "/product/{product}" }]
+    "#;
+    let home = Home::shop().start();
+    std::fs::write(home.folder().join("requests.toml"), PREPARED).unwrap();
+    let requests = || home.api.fetch(&endpoints::STATUS).requests;
+    let before = requests();
+
+    let arguments = "--scenario requests.toml --split catalog --rate 20 --duration 1s --users 4";
+    let (_, screen) = start_load(&home, arguments).wait_exit();
+
+    let report = read_report(&home, &screen);
+    assert!(report["placements"][0]["requests"].as_u64() > Some(0), "{screen}");
+    assert_eq!(requests(), before);
+    assert_eq!(home.api.fetch(&endpoints::EDGES).items, []);
+}
+
+#[test]
 fn trial_of_the_rate_calls_no_handler_of_the_operator() {
     let home = Home::shop().start();
     std::fs::write(home.folder().join("requests.toml"), SCENARIO).unwrap();

@@ -222,6 +222,12 @@ data_folder = '1MiB'",
     }
     assert_eq!(create_and_list(&home.ingress, "d"), "a d");
 
+    let preparing = lease.set_overlay(&json!({"side": "preparing", "prepares": true}));
+    assert_eq!(create_and_list(&home.ingress.of_side(&preparing), "e"), "a d e");
+    let prepared = lease.set_overlay(&json!({"side": "prepared"}));
+    assert_eq!(create_and_list(&home.ingress.of_side(&prepared), "f"), "a d e f");
+    assert_eq!(create_and_list(&home.ingress, "g"), "a d g");
+
     let copies = home.data().join("side-files");
     assert!(copies.join("side-1/files/files/b").is_dir());
     lease.end();

@@ -34,6 +34,11 @@ impl FolderCopies {
         Ok(Self(temporary))
     }
 
+    /// Returns the folder that has the copies as a data directory has the originals.
+    pub(crate) fn root(&self) -> &Path {
+        &self.0.0
+    }
+
     /// Returns the path of a handler's folder.
     pub(crate) fn path(&self, handler: &HandlerName) -> PathBuf {
         self.0.0.join(DATA_FOLDERS).join(handler.as_str())

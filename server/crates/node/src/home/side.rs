@@ -8,6 +8,7 @@ mod cores;
 mod figures;
 mod settings;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,6 +47,8 @@ const STOP_MAX: Duration = Duration::from_secs(5);
 pub(super) struct Side {
     pub(super) id: SideId,
     pub(super) name: String,
+    /// True if later sides copy its data folders.
+    pub(super) prepares: bool,
     token: String,
     /// The placement as the experiment has requested it.
     requested: Option<Placement>,
@@ -66,12 +69,13 @@ pub(super) struct Side {
 }
 
 impl Side {
-    /// Starts a side, without waiting for its processes.
+    /// Starts a side, without waiting for its processes. It has the data of the side `preparing`, or else of the operator.
     pub(super) async fn start(
         home: &Arc<Home>,
         ingress: &Arc<cleave_ingress::Context>,
         id: SideId,
         overlay: &Overlay,
+        preparing: Option<&Self>,
     ) -> Result<Arc<Self>, ApiError> {
         settings::check_first(overlay)?;
         let rules = SideRules::resolve(home, overlay)?;
@@ -87,7 +91,8 @@ impl Side {
             let reason = error_chain::describe(&*error);
             ApiError::unavailable(format!("the side `{}` cannot start: {reason}", overlay.side))
         };
-        let (settings, folders) = copy_data_folders(home, id).await.map_err(failed)?;
+        let prepared = preparing.and_then(Self::data_root);
+        let (settings, folders) = copy_data_folders(home, id, prepared).await.map_err(failed)?;
 
         let tasks = home.background_tasks.child();
         let (recorder, spans) = Recorder::channel(NodeName::home(), home.clock.clone());
@@ -119,6 +124,7 @@ impl Side {
         let side = Arc::new(Self {
             id,
             name: overlay.side.clone(),
+            prepares: overlay.prepares,
             token: format!("{:032x}", rand::random::<u128>()),
             requested,
             home: Arc::clone(home),
@@ -163,6 +169,13 @@ impl Side {
             tasks: self.tasks.child(),
         };
         self.ingress.add_side(&self.token, own);
+    }
+
+    fn data_root(&self) -> Option<PathBuf> {
+        self.folders
+            .lock()
+            .as_ref()
+            .map(|copies| copies.root().to_owned())
     }
 
     /// Returns true if an overlay needs no other processes.
@@ -257,6 +270,7 @@ fn requested_placement(overlay: &Overlay) -> Option<Placement> {
 async fn copy_data_folders(
     home: &Home,
     id: SideId,
+    prepared: Option<PathBuf>,
 ) -> anyhow::Result<(SettingsDispatch, Option<FolderCopies>)> {
     let mut settings = home.services.settings.all();
     if settings.values().all(|own| own.data_folder.is_empty()) {
@@ -265,7 +279,8 @@ async fn copy_data_folders(
 
     let data = std::path::absolute(&home.data)?;
     let folder = data.join(FOLDER_COPIES).join(id.to_string());
-    let copying = tokio::task::spawn_blocking(move || FolderCopies::create(&data, &folder));
+    let source = prepared.unwrap_or(data);
+    let copying = tokio::task::spawn_blocking(move || FolderCopies::create(&source, &folder));
     let copies = copying.await?.context("cannot copy the data folders")?;
 
     for (handler, own) in settings.iter_mut().filter(|(_, own)| !own.data_folder.is_empty()) {

@@ -61,14 +61,16 @@ impl HomeSides {
             side.change(&overlay).await?;
             return Ok(side.describe());
         }
-        if known.is_none() && self.sides.lock().len() == SIDES_MAX {
+        let preparing = self.sides.lock().iter().find(|side| side.prepares).cloned();
+        let has_own_place = preparing.is_some() || overlay.prepares;
+        if known.is_none() && self.sides.lock().len() >= SIDES_MAX + usize::from(has_own_place) {
             return Err(ApiError::invalid(format!(
                 "the experiment has {SIDES_MAX} sides, which is the maximum; compare fewer at once"
             )));
         }
 
         let id = SideId(self.started.fetch_add(1, Ordering::Relaxed) + 1);
-        let side = Side::start(&self.home, &self.ingress, id, &overlay).await?;
+        let side = Side::start(&self.home, &self.ingress, id, &overlay, preparing.as_deref()).await?;
         self.sides.lock().push(Arc::clone(&side));
 
         if let Some(replaced) = known {

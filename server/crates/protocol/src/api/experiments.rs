@@ -17,7 +17,7 @@ use crate::name::{HandlerName, SideId};
 
 /// Time after its last renewal at which a lease expires, in ms.
 pub const LEASE_MS: u64 = 10_000;
-/// Maximum number of sides of one experiment.
+/// Maximum number of sides of one experiment, besides one that prepares it.
 pub const SIDES_MAX: usize = 32;
 /// Request header with the token of the side that must serve the request. No handler gets it.
 pub const SIDE_HEADER: &str = "cleave-side";
@@ -130,6 +130,9 @@ pub struct Overlay {
     /// Confines the processes on the home node's machine to cores, also after a restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cores: Option<CoreDivision>,
+    /// True if the side gets the requests that prepare a scenario. Later sides copy its data folders instead of the node's.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub prepares: bool,
     /// True ends the side before the lease ends. The other settings then have no effect.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub ends: bool,
