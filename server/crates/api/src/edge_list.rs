@@ -30,7 +30,10 @@ pub(super) async fn edge_list_with(context: &Context, queues: &OnceCell<QueueLis
         let name = edge.caller.queue_to(edge.callee.as_str());
         let queue = listing.queues.iter().find(|queue| queue.name.as_str() == name);
         let is_unknown = queue.map_or(listing.is_partial, |queue| queue.uncounted);
-        let depth = queue.map_or(0, |queue| queue.ready + queue.delayed + queue.leased);
+        // The map has no figures of an experiment.
+        let depth = queue.map_or(0, |queue| {
+            queue.ready + queue.delayed + queue.leased - queue.leased_by_sides
+        });
         edge.queue = (!is_unknown).then_some(EdgeQueue { name, depth });
     }
     edges

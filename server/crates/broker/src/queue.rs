@@ -402,7 +402,7 @@ impl Queues {
         }
         let unix_ms = self.shared.clock.unix_ms();
         self.update_stats(queue, |stats, now_ms| {
-            for lease in leases.iter().filter(|lease| !self.is_of_side(lease)) {
+            for lease in &leases {
                 // The engine copies the messages of a topic, so they are counted when they are processed first.
                 if lease.lease_number == 1 && lease.headers.iter().any(|(name, _)| name == TOPIC_HEADER) {
                     stats.record_enqueued(now_ms);
@@ -490,14 +490,14 @@ impl Queues {
         self.update_stats(queue, |stats, now_ms| {
             stats.end_wait(now_ms, leased.fence().id, leased.wait_ms);
             stats.record_attempt(now_ms, run_ms, settled);
+            if settled == Settled::Done && self.side.is_none() {
+                stats.end_failures();
+            }
         });
     }
 
-    /// Changes the statistics of a queue. `update` also gets the time for them. A side changes nothing.
+    /// Changes the statistics of a queue. `update` also gets the time for them.
     fn update_stats(&self, queue: &QueueName, update: impl FnOnce(&mut QueueStats, i64)) {
-        if self.side.is_some() {
-            return;
-        }
         let now_ms = steady_ms(&self.shared.clock);
         let mut stats = self.shared.stats.lock();
         match stats.get_mut(queue) {

@@ -244,12 +244,13 @@ fn side_processes_its_own_messages_and_leaves_the_rest_to_the_operator() {
     lease.order(&home.ingress);
     lease.wait_until("a backlog in the side alone", || {
         let queue = home.api.fetch(&endpoints::QUEUE.at(QUEUE)).queue;
-        (queue.done, queue.ready + queue.leased) == (2, 0) && lease.figures(&side).backlog.messages == 1
+        (queue.done, queue.ready, queue.leased, queue.leased_by_sides) == (4, 0, 1, 1)
+            && lease.figures(&side).backlog.messages == 1
     });
     assert_eq!(delivered(&home.api.fetch(&endpoints::EDGES).items), (2, 0));
 
     lease.end();
-    let queue = home.wait_queue(QUEUE, |queue| queue.done == 3);
+    let queue = home.wait_queue(QUEUE, |queue| queue.done == 5);
     assert_eq!((queue.failed_attempts, queue.dead), (0, 0));
 }
 

@@ -409,7 +409,8 @@ impl Queues {
             name: name.clone(),
             ready: status.ready,
             delayed: status.waiting,
-            leased: status.leased.saturating_sub(self.held_by_sides(name)),
+            leased: status.leased,
+            leased_by_sides: self.held_by_sides(name).min(status.leased),
             dead: status.dead,
             done: counts.done,
             kept_done: status.done,
@@ -431,6 +432,7 @@ impl Queues {
                     .unwrap_or_else(|| watched.is_some_and(|watched| watched.paused)),
             without_consumer: consumer_problem.is_some(),
             consumer_problem,
+            takes_messages: watched.is_some_and(|watched| !watched.calls),
             handler: self.settings().handler(name).cloned(),
             engine: Some(snapshot.engine.clone()),
             topic: options

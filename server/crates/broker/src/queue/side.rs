@@ -3,7 +3,7 @@
 //! The consumer of a queue passes such a message on to its side at once. There it waits for its turn, and keeps its
 //! lease. So a slow or missing handler of a side takes no place from the messages of the operator.
 //!
-//! - The statistics of the queues count no message of a running side.
+//! - A queue counts the messages of sides like all that it lists. But their attempts never make it a failing queue.
 //! - When a side ends, its messages become those of the operator. So they do after a restart of the node.
 //! - Once a side has had a fault, its failed attempts use no try. So no fault of an experiment makes a message dead.
 
@@ -165,11 +165,6 @@ impl Queues {
             headers.retain(|(name, _)| name != propagation::BAGGAGE_HEADER);
         }
         Ok(())
-    }
-
-    /// Returns true if a running side has sent the message.
-    pub(super) fn is_of_side(&self, lease: &Lease) -> bool {
-        side_id(lease).is_some_and(|id| self.shared.sides.lock().contains_key(id))
     }
 
     /// Returns the number of leased messages of a queue that sides hold.

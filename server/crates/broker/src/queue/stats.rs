@@ -133,7 +133,6 @@ impl QueueStats {
         if settled == Settled::Done {
             minute.events.done += 1;
             self.done += 1;
-            self.failures.in_row = 0;
             self.processed.add(now_ms, 1);
         } else {
             minute.events.failed_attempts += 1;
@@ -154,6 +153,11 @@ impl QueueStats {
     pub(super) fn record_failure(&mut self, failure: DeliveryFailure) {
         self.failures.in_row += 1;
         self.failures.last = Some(failure);
+    }
+
+    /// Notes that the handler works again.
+    pub(super) fn end_failures(&mut self) {
+        self.failures.in_row = 0;
     }
 
     /// Returns the counters and rates.
@@ -311,6 +315,7 @@ mod tests {
         assert_eq!(in_row, [0, 1, 0]);
 
         stats.record_attempt(0, 1, Settled::Done);
+        stats.end_failures();
         assert_eq!(stats.counts(MINUTE_MS).failures_in_row(Some(0)), 0);
 
         // One failure among successes is no outage.

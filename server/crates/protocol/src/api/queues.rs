@@ -43,6 +43,9 @@ pub struct Queue {
     pub delayed: u64,
     /// Number of messages that are being processed.
     pub leased: u64,
+    /// Number of those that the sides of a running experiment hold.
+    #[serde(default)]
+    pub leased_by_sides: u64,
     /// Number of dead messages.
     pub dead: u64,
     /// Number of messages processed since the start.
@@ -79,6 +82,9 @@ pub struct Queue {
     /// Reason why no consumer processes the messages, with the remedy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer_problem: Option<String>,
+    /// True if plain messages can be sent to it. The queue of an edge holds calls, which only handlers send.
+    #[serde(default)]
+    pub takes_messages: bool,
     /// Handler that receives plain messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handler: Option<HandlerName>,

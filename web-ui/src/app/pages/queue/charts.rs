@@ -14,10 +14,6 @@ use crate::queues::history::{Measure, caption, heading};
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Explains why the charts can differ from the tabs below them, and from the age of the oldest message.
-const SCOPE: &str = "The charts leave out the messages of experiments, such as a comparison, and all that happened before the node \
-    started. The tabs below include both. A wait counts only after the handler has run for its message.";
-
 /// Name of a chart, its figure, the meaning of that, and its CSS class.
 type Chart = (&'static str, fn(&QueueMinute) -> u64, Measure, &'static str);
 
@@ -78,7 +74,6 @@ pub fn card(name: &QueueName) -> AnyView {
         <section class="card" aria-label="History">
             <div class="card-head"><h2>{title}</h2><span class="small bad" role="status">{prose::changing(error)}</span></div>
             <div class="activity-charts queue-charts">{charts}</div>
-            <p class="small soft" data-note="charts">{SCOPE}</p>
         </section>
     }
     .into_any()

@@ -26,35 +26,16 @@ pub fn buttons(name: QueueName, queue: Memo<Option<Queue>>, panel: RwSignal<Opti
     let is = move |test: fn(&Queue) -> bool| Memo::new(move |_| queue.is_some_and(test));
     let is_paused = is(|queue| queue.paused);
     let is_subscribed = is(|queue| queue.topic.is_some());
-    let accepts_messages = accepts_messages(&name, queue);
+    let takes_messages = is(|queue| queue.takes_messages);
     view! {
         <div class="buttons">
-            {move || accepts_messages.get().then(|| toggle(panel, Panel::Send, "Send message", "open-send"))}
+            {move || takes_messages.get().then(|| toggle(panel, Panel::Send, "Send message", "open-send"))}
             {move || is_subscribed.get().then(|| toggle(panel, Panel::Replay, "Replay", "open-replay"))}
             {pause(&name, is_paused)}
             {purge(&name)}
         </div>
     }
     .into_any()
-}
-
-/// Returns false for the queue of an edge. It holds calls, which only handlers send.
-fn accepts_messages(name: &QueueName, queue: Memo<Option<Queue>>) -> Memo<bool> {
-    let live = live();
-    let name = name.to_string();
-    Memo::new(move |_| {
-        let has_edge = live
-            .edges
-            .any_item(|edge| edge.queue.as_ref().is_some_and(|queue| queue.name == name));
-        let is_plain = queue.is_some_and(|queue| queue.handler.is_some() || queue.topic.is_some());
-
-        // An edge is listed only from its first call on. Until then, the name `CALLER.CALLEE` tells.
-        let is_handler = |part: &str| live.handlers.any_item(|handler| handler.name.as_str() == part);
-        let names_edge = name.split_once('.').is_some_and(|(caller, callee)| {
-            live.handlers.is_none() || (is_handler(caller) && is_handler(callee))
-        });
-        !has_edge && (is_plain || !names_edge)
-    })
 }
 
 /// Returns a button that opens and closes a form. The first field gets the focus.

@@ -118,7 +118,8 @@ impl Attempt {
     /// Remembers for lists why the attempt did not succeed, if that is so.
     fn report_failure(&self) {
         let AttemptContext { queues, queue, .. } = &*self.context;
-        let Some((outcome, error)) = self.outcome.failure() else {
+        // The handlers of a side tell nothing about the health of the operator's.
+        let Some((outcome, error)) = self.outcome.failure().filter(|_| queues.side.is_none()) else {
             return;
         };
         let failure = DeliveryFailure {

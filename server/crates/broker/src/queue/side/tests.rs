@@ -119,8 +119,32 @@ async fn each_message_reaches_only_the_handlers_of_its_sender() {
         .await;
 
     assert_eq!((one.calls.len(), other.calls.len()), (7, 4));
-    eventually(async || listed(&operator).await.done == 1).await;
-    assert_eq!(operator.queues().totals(&queue()).waits.iter().sum::<u64>(), 1);
+
+    // The figures and the charts count what the lists have.
+    eventually(async || listed(&operator).await.done == 11).await;
+    let detail = operator.queues().detail(&queue()).await.unwrap().unwrap();
+    let charted = detail.history.iter().fold((0, 0), |sum, minute| {
+        (sum.0 + minute.enqueued, sum.1 + minute.done)
+    });
+    assert_eq!((charted, detail.queue.kept_done), ((11, 11), 11));
+}
+
+#[tokio::test]
+async fn only_a_queue_of_plain_messages_takes_them() {
+    let operator = operator().await;
+    let queues = operator.queues();
+    queues.enqueue(call_message()).await.unwrap();
+    // Its name could be that of an edge.
+    queues.enqueue(plain_message("checkout.notes")).await.unwrap();
+
+    for (queue, expected) in [
+        (queue(), false),
+        (name("checkout.notes"), true),
+        (name("mail"), true),
+    ] {
+        let shown = queues.detail(&queue).await.unwrap().unwrap().queue;
+        assert_eq!(shown.takes_messages, expected, "{queue}");
+    }
 }
 
 #[tokio::test]
@@ -132,7 +156,7 @@ async fn slow_side_has_a_backlog_of_its_own_and_delays_no_other_message() {
 
     eventually(async || listed(&operator).await.done == 1).await;
     let shown = listed(&operator).await;
-    assert_eq!((shown.ready, shown.leased), (0, 0));
+    assert_eq!((shown.ready, shown.leased, shown.leased_by_sides), (0, 20, 20));
     assert_eq!(side.queues.side_backlog().messages, 20);
     eventually(async || side.handler.concurrent_max() == CONCURRENCY).await;
 
@@ -171,7 +195,12 @@ async fn message_that_fails_without_a_fault_uses_its_tries_in_the_side() {
 
     operator.wait_for_count(&queue(), MessageState::Dead, 1).await;
     assert_eq!(side.calls.len(), 3);
-    assert_eq!(listed(&operator).await.failed_attempts, 0);
+    eventually(async || listed(&operator).await.failed_attempts == 3).await;
+    assert_eq!(
+        listed(&operator).await.last_failure,
+        None,
+        "the operator's handler works"
+    );
 }
 
 /// Lets a fault of a side hit the only try of two messages, of which one has an order key.
