@@ -37,8 +37,10 @@ pub use sampler::{Sampler, Sampling};
 pub use secrets::{redact_error, redact_json};
 
 /// The maximum number of finished spans that wait to be stored or sent: about one second on a busy node. Further ones
-/// are dropped.
+/// are dropped, unless they have failed and fit into [`SPAN_QUEUE_RESERVE`].
 pub const SPAN_QUEUE_SIZE: usize = 65_536;
+/// The number of further places for failed spans.
+pub const SPAN_QUEUE_RESERVE: usize = cleave_common::important::reserve(SPAN_QUEUE_SIZE);
 /// The maximum number of log lines that wait to be stored or sent. Further ones are dropped.
 const LOG_QUEUE_SIZE: usize = 16_384;
 
@@ -60,7 +62,7 @@ pub struct Recorder {
 impl Recorder {
     /// Creates a recorder and the receiver of its spans.
     pub fn channel(node: NodeName, clock: Clock) -> (Arc<Self>, mpsc::Receiver<Box<Span>>) {
-        let (spans, out) = mpsc::channel(SPAN_QUEUE_SIZE);
+        let (spans, out) = mpsc::channel(SPAN_QUEUE_SIZE + SPAN_QUEUE_RESERVE);
         let recorder = Self {
             node,
             clock,
@@ -102,7 +104,8 @@ impl Recorder {
         let mut span = span.into();
         self.redact_span(&mut span);
         self.finished.fetch_add(1, Ordering::Relaxed);
-        if self.spans.try_send(span).is_err() {
+        let has_place = span.has_failed() || self.spans.capacity() > SPAN_QUEUE_RESERVE;
+        if !has_place || self.spans.try_send(span).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -191,6 +194,35 @@ mod tests {
     use std::collections::HashSet;
 
     use super::*;
+
+    #[test]
+    fn full_queue_still_takes_failed_spans() {
+        let (recorder, spans) = Recorder::channel(NodeName::home(), Clock::test(0));
+        let (handler, name) = (cleave_protocol::HandlerName::ingress(), Arc::from("GET /"));
+        let trace = unsampled_context();
+        let open = || {
+            OpenSpan::begin(
+                &recorder,
+                &trace,
+                cleave_protocol::SpanKind::Server,
+                &handler,
+                &name,
+            )
+        };
+        for _ in 0..=SPAN_QUEUE_SIZE {
+            drop(open());
+        }
+        assert_eq!((spans.len(), recorder.dropped()), (SPAN_QUEUE_SIZE, 1));
+
+        let error = cleave_protocol::CallError::shed("too late");
+        for _ in 0..=SPAN_QUEUE_RESERVE {
+            open().span_mut().set_error(&error);
+        }
+        assert_eq!(
+            (spans.len(), recorder.dropped()),
+            (SPAN_QUEUE_SIZE + SPAN_QUEUE_RESERVE, 2)
+        );
+    }
 
     #[test]
     fn span_ids_differ_within_and_between_threads() {

@@ -13,6 +13,24 @@ pub fn keep_important<T>(items: &[T], max: usize, is_important: impl Fn(&T) -> b
     kept.collect()
 }
 
+/// Returns the places that a limit of `max` has in addition, only for important items. Where items arrive one after the
+/// other, the important ones would otherwise find all places taken.
+pub const fn reserve(max: usize) -> usize {
+    max / 8
+}
+
+/// Returns the items that fit beside `used` earlier ones: `max` of any kind, and then important ones in the [`reserve`].
+pub fn keep_with_reserve<T>(
+    items: &[T],
+    used: usize,
+    max: usize,
+    is_important: impl Fn(&T) -> bool,
+) -> Vec<&T> {
+    let important = items.iter().filter(|item| is_important(item)).count();
+    let for_important = important.min((max + reserve(max)).saturating_sub(used));
+    keep_important(items, max.saturating_sub(used).max(for_important), is_important)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -25,5 +43,18 @@ mod tests {
             }))
         };
         assert_eq!([0, 1, 2, 3, 9].map(kept), ["", "C", "CE", "aCE", "abCdE"]);
+    }
+
+    #[test]
+    fn only_important_items_use_the_reserve() {
+        let kept = |used| {
+            String::from_iter(keep_with_reserve(&['a', 'b', 'C', 'd', 'E'], used, 16, |c| {
+                c.is_uppercase()
+            }))
+        };
+        assert_eq!(
+            [11, 13, 15, 16, 17, 18].map(kept),
+            ["abCdE", "aCE", "CE", "CE", "C", ""]
+        );
     }
 }

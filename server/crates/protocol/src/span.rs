@@ -237,6 +237,11 @@ impl Span {
             .extend(stack.map(|stack| (STACKTRACE.into(), stack)));
     }
 
+    /// Returns true if the operation has ended with an error, other than one that its function has returned.
+    pub fn has_failed(&self) -> bool {
+        matches!(self.status, SpanStatus::Failed { .. })
+    }
+
     /// Returns true for a statement of a database, a call to a gRPC service, and for the spans of a TCP connection.
     pub fn is_external_call(&self) -> bool {
         self.transport == Some(Transport::External)

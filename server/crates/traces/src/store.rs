@@ -236,11 +236,7 @@ impl Store {
                 );
                 let before = pending.spans;
                 for rows in rows.chunks(BLOCK_SPANS_MAX) {
-                    let room = TRACE_SPANS_MAX.saturating_sub(trace.spans());
-                    let (rows, over_limit) = rows.split_at(rows.len().min(room));
-                    pending.add(trace, rows);
-                    let refused = over_limit.iter().filter(|(span, _)| !trace.has(span.span_id.0));
-                    written.over_limit += refused.count() as u64;
+                    written.over_limit += pending.add_within(trace, rows, TRACE_SPANS_MAX);
                 }
                 if pending.spans > before {
                     changed.push(*trace_id);

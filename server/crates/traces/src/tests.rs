@@ -211,12 +211,17 @@ async fn subscribers_see_traces_when_root_ends_and_on_growth() {
 }
 
 #[tokio::test]
-async fn drops_and_counts_spans_beyond_queue_limit() {
+async fn drops_and_counts_spans_beyond_queue_limit_except_failed_ones() {
     let harness = Harness::new().await;
-    harness.traces.ingest(trace(1, SPAN_QUEUE_SIZE as u64 + 1));
+    let mut too_many = trace(1, SPAN_QUEUE_SIZE as u64 + 2);
+    too_many
+        .last_mut()
+        .unwrap()
+        .set_error(&cleave_protocol::CallError::shed("too late"));
+    harness.traces.ingest(too_many);
     harness.store(trace(2, 5)).await;
     let counts = harness.traces.counts();
-    assert_eq!((counts.recorded, counts.dropped), (5, SPAN_QUEUE_SIZE as u64 + 1));
+    assert_eq!((counts.recorded, counts.dropped), (6, SPAN_QUEUE_SIZE as u64 + 1));
 }
 
 #[tokio::test]

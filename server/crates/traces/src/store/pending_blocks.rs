@@ -1,5 +1,6 @@
 //! Packs the new spans of a batch into blocks and collects their links.
 
+use cleave_common::important::keep_with_reserve;
 use cleave_protocol::Span;
 
 use super::active::ActiveTrace;
@@ -19,8 +20,26 @@ pub(super) struct PendingBlocks {
 }
 
 impl PendingBlocks {
-    /// Adds the spans that the trace does not have yet as one block. `rows` must fit in a block.
-    pub(super) fn add(&mut self, trace: &mut ActiveTrace, rows: &[(&Span, StringIds)]) {
+    /// Adds spans until the trace has `spans_max`, and then only failed ones. Returns the number of dropped spans. `rows`
+    /// must fit in a block.
+    pub(super) fn add_within(
+        &mut self,
+        trace: &mut ActiveTrace,
+        rows: &[(&Span, StringIds)],
+        spans_max: usize,
+    ) -> u64 {
+        if trace.spans() + rows.len() <= spans_max {
+            self.add(trace, rows);
+            return 0;
+        }
+
+        let kept = keep_with_reserve(rows, trace.spans(), spans_max, |(span, _)| span.has_failed());
+        self.add(trace, &Vec::from_iter(kept.into_iter().copied()));
+        rows.iter().filter(|(span, _)| !trace.has(span.span_id.0)).count() as u64
+    }
+
+    /// Adds the spans that the trace does not have yet as one block.
+    fn add(&mut self, trace: &mut ActiveTrace, rows: &[(&Span, StringIds)]) {
         let mut new_rows = Vec::with_capacity(rows.len());
         for (span, numbers) in rows {
             if !trace.add(&SpanFacts::from_span(span, *numbers)) {
@@ -48,5 +67,26 @@ impl PendingBlocks {
             head,
             details,
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cleave_protocol::CallError;
+
+    use super::*;
+    use crate::tests::span;
+
+    #[test]
+    fn full_trace_still_takes_failed_spans() {
+        let mut spans = Vec::from_iter((1..=12).map(|id| span(1, id, None)));
+        spans[11].set_error(&CallError::shed("too late"));
+        let rows = Vec::from_iter(spans.iter().map(|span| (span, StringIds::default())));
+        let (mut pending, mut trace) = (PendingBlocks::default(), ActiveTrace::new(1));
+
+        let dropped = [&rows[..9], &rows[9..]].map(|rows| pending.add_within(&mut trace, rows, 8));
+
+        assert_eq!((dropped, pending.spans), ([1, 2], 9));
+        assert!(trace.has(spans[11].span_id.0));
     }
 }

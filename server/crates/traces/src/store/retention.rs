@@ -10,7 +10,7 @@ pub(crate) const SLICE_SPANS: u64 = 16_000;
 /// Maximum number of traces considered for one slice.
 pub(crate) const SLICE_TRACES: u32 = 1_000;
 /// Maximum number of spans of one trace. Further spans are dropped and counted, so that one trace cannot fill the
-/// store.
+/// store. Failed spans have a reserve beyond it.
 pub(crate) const TRACE_SPANS_MAX: usize = 2_000_000;
 
 /// Returns the id of the last trace to delete. `oldest` has the ids and span counts of the oldest traces.
