@@ -427,7 +427,7 @@ pub fn hide_in_json(json: &str) -> String {
 fn replace_in_json(json: &str, is_secret_value: fn(&str) -> bool) -> String {
     let mut out = String::new();
     let mut done = 0;
-    json_text::for_each_scalar(json, |levels, start, scalar| {
+    json_text::for_each_labelled_scalar(json, |levels, start, scalar| {
         if levels.last().is_some_and(|level| level.is_secret) || is_secret_value(scalar) {
             out.extend([&json[done..start], "\"", REDACTED, "\""]);
             done = start + scalar.len();

@@ -29,11 +29,17 @@ pub(crate) struct Level<'t> {
 /// The secret names in objects such as `{"name": "password", "value": "…"}`, by the offset of the object.
 type Labels<'t> = HashMap<usize, Cow<'t, str>>;
 
-/// Calls `visit` with the levels, the offset and the text of each string and number, except the names of fields.
+/// Calls `visit` with the levels, the offset and the text of each string and number, except the names of fields. The
+/// levels have no labels.
 pub(crate) fn for_each_scalar<'t>(json: &'t str, visit: impl FnMut(&[Level<'t>], usize, &'t str)) {
+    walk(json, &Labels::new(), visit);
+}
+
+/// The same with labels, which makes the values with a secret label secret too. It reads the text twice.
+pub(crate) fn for_each_labelled_scalar<'t>(json: &'t str, visit: impl FnMut(&[Level<'t>], usize, &'t str)) {
     // A label can follow its value.
     let mut labels = Labels::new();
-    walk(json, &Labels::new(), |levels, _, scalar| {
+    for_each_scalar(json, |levels, _, scalar| {
         let text = unquoted(scalar);
         if let Some(level) = levels.last().filter(|level| is_secret_label(&level.name, &text)) {
             labels.insert(level.start, text);

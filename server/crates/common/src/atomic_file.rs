@@ -16,16 +16,21 @@ pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
 /// the old or the new content after a crash. Its mode is 0600 from the start.
 pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
     replace(path, |temporary| {
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(temporary)?;
+        let mut file = create_private(temporary)?;
         file.write_all(content)?;
         file.sync_all()
     })?;
     // The new name is durable only when its folder is.
     File::open(path.with_file_name("."))?.sync_all()
+}
+
+/// Creates a file that only the user of this process can read. Fails if the path exists.
+pub fn create_private(path: &Path) -> io::Result<File> {
+    OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)
 }
 
 /// Renames a file that is no longer used to `target`, or to `target.2` and so on if that exists. Returns its new path.

@@ -13,6 +13,9 @@ use crate::backup::data_folders::FOLDER_COPIES;
 use crate::databases::MIGRATED_FOLDER;
 use crate::stores::folder_id;
 
+/// The file that only a home node has, and that lasts as long as the node.
+pub(crate) const AUTHORITY: &str = "identity/authority.pem";
+
 /// Users may fill `handlers`, `files` and `databases` before the first start, so those are not listed. Cleave's own
 /// databases are recognized by their content.
 const REWRITTEN: [&str; 9] = [
@@ -52,7 +55,7 @@ fn is_of_node(directory: &Path) -> bool {
         .flatten();
 
     has_lock
-        || directory.join("identity/authority.pem").exists()
+        || directory.join(AUTHORITY).exists()
         || directory.join("identity/machine.json").exists()
         || code.any(|entry| is_own_name(&entry.file_name().to_string_lossy()))
 }

@@ -348,7 +348,7 @@ impl Builder<'_, '_> {
     fn json(&mut self, json: &str) -> String {
         let mut out = String::new();
         let mut done = 0;
-        json_text::for_each_scalar(json, |levels, start, scalar| {
+        json_text::for_each_labelled_scalar(json, |levels, start, scalar| {
             let name = levels
                 .last()
                 .map_or("", |level| level.label.as_ref().unwrap_or(&level.name));

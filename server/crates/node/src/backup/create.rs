@@ -21,15 +21,13 @@ use super::{
     create_private_folder, data_folders, document_names, gaps, is_backed_up, is_plain_file, names_in,
     queue_moves, sql_databases,
 };
+use crate::data_owner::AUTHORITY;
 use crate::databases::refused_handlers;
 use crate::file_swap::{self, FolderLock, Unfinished};
 use crate::folder::handler_name;
 use crate::handler_files::HandlerFiles;
 use crate::handlers::{LAST_GOOD_FOLDER, last_good_file};
 use crate::origin::Origin;
-
-/// The file that only a home node has, and that lasts as long as the node.
-const AUTHORITY: &str = "identity/authority.pem";
 
 /// Where a backup is written.
 #[derive(Debug)]

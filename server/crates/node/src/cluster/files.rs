@@ -27,13 +27,13 @@ use parking_lot::Mutex;
 
 use super::cluster_document;
 use super::sealing_key::SealingKey;
+use crate::data_owner::AUTHORITY;
 use crate::documents;
 use crate::file_swap::FolderLock;
 use crate::folder::handler_name;
 use crate::handler_files::HandlerFiles;
 use crate::handlers::LAST_GOOD_FOLDER;
 
-const AUTHORITY: &str = "identity/authority.pem";
 const HANDLERS: &str = "handlers/";
 /// Folder for handlers that the cluster does not have.
 const SET_ASIDE: &str = "handlers.old";

@@ -98,7 +98,7 @@ async fn prepare_database(data: &Path, lease: &HomeLease) -> Result<()> {
     let clock = Clock::system();
     let former = data.join("queue.db");
     if ClusterFiles::are_missing(&lease.files()).await? {
-        if !former.exists() && data.join("identity/authority.pem").exists() {
+        if !former.exists() && data.join(crate::data_owner::AUTHORITY).exists() {
             tracing::warn!(
                 "the database of [store] is empty, although this node has run before; the cluster begins without state \
                  and messages"

@@ -3,13 +3,12 @@
 //! A copy is written while its version loads, and gets its name when that version becomes active. It is deleted with its
 //! handler. A node works without these copies, so a failure to write one fails no deployment.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use cleave_common::temporary;
+use cleave_common::{atomic_file, temporary};
 use cleave_protocol::HandlerName;
 use cleave_runtime::load_component::read_file;
 use tempfile::TempPath;
@@ -74,12 +73,7 @@ impl LastGood {
         fs::create_dir_all(&self.0)?;
         let copy = temporary::path_in(&self.0)?;
         // An uploaded file is private, because its code can have secrets.
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&copy)?;
-        file.write_all(bytes)?;
+        atomic_file::create_private(&copy)?.write_all(bytes)?;
         Ok(copy)
     }
 
