@@ -144,7 +144,7 @@ impl State {
     fn describe(&self, index: usize, side: &FakeSide) -> Value {
         json!({
             "name": side.name, "id": index + 1, "token": index.to_string(),
-            "placement": self.placement_status(&side.placement, !self.behaviour.never_settles),
+            "placement": self.placement_status(&side.placement, side.prepares || !self.behaviour.never_settles),
             "nodes": [node(&format!("side-{}.home", index + 1), 0)],
         })
     }

@@ -199,7 +199,10 @@ mod tests {
     fn full_queue_still_takes_failed_spans() {
         let (recorder, spans) = Recorder::channel(NodeName::home(), Clock::test(0));
         let (handler, name) = (cleave_protocol::HandlerName::ingress(), Arc::from("GET /"));
-        let trace = unsampled_context();
+        let trace = TraceContext {
+            sampled: true,
+            ..unsampled_context()
+        };
         let open = || {
             OpenSpan::begin(
                 &recorder,
@@ -216,7 +219,7 @@ mod tests {
 
         let error = cleave_protocol::CallError::shed("too late");
         for _ in 0..=SPAN_QUEUE_RESERVE {
-            open().span_mut().set_error(&error);
+            open().unwrap().span_mut().set_error(&error);
         }
         assert_eq!(
             (spans.len(), recorder.dropped()),

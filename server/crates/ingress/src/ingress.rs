@@ -10,6 +10,7 @@
 //! call.
 
 mod admission;
+mod ending;
 mod error_page;
 mod functions;
 mod guard;
@@ -34,6 +35,7 @@ use cleave_protocol::api::START_ID_HEADER;
 use cleave_protocol::api::experiments::SIDE_HEADER;
 use cleave_protocol::http_call::{self, FORWARDED_PREFIX, HEADERS_MAX, KEPT_PREFIX};
 use cleave_protocol::{CallError, ErrorCode, HandlerName, Outcome, SpanStatus, TraceContext, TraceId};
+use ending::Ending;
 use functions::{Exchange, Protocol};
 use http::header::{AUTHORIZATION, COOKIE, LOCATION};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
@@ -111,36 +113,36 @@ pub(super) async fn respond(
     };
     // Load tests find the node with such requests, which must not count as traffic in another experiment.
     let is_counted = !matches!(outcome, RequestOutcome::Trace(_));
-    let (mut response, failed) = match outcome {
+    let (mut response, ending) = match outcome {
         RequestOutcome::Answered(answer) => match answer.build(is_head, tasks) {
             Ok(response) => (response, None),
             Err(failure) => (error_response(context, &request, &failure, None, trace), None),
         },
         RequestOutcome::File(response) => (response, None),
-        RequestOutcome::Function((response, status)) => (response, Some(status)),
+        RequestOutcome::Function((response, ending)) => (response, Some(ending)),
         RequestOutcome::Redirected(to) => (redirect(StatusCode::PERMANENT_REDIRECT, &to), None),
         RequestOutcome::Trace(id) => (redirect_to_trace(context, is_owner(&request), id), None),
         RequestOutcome::Failed(failure, error) => {
-            span.outcome = error.as_ref().map(CallError::outcome);
             let stack = error.as_ref().and_then(CallError::stack);
             let response = error_response(context, &request, &failure, stack, trace);
-            (response, Some(failed_status(&failure, error)))
+            (response, Some(Ending::of_failure(&failure, error.as_ref())))
         }
     };
-    let has_failed = match &failed {
+    let has_failed = match &ending {
         // gRPC has its outcome in the trailers.
-        Some(SpanStatus::Failed { code, .. }) if response.status().is_success() => {
-            *code != ErrorCode::Rejected
-        }
+        Some(Ending {
+            status: SpanStatus::Failed { code, .. },
+            ..
+        }) if response.status().is_success() => *code != ErrorCode::Rejected,
         _ => response.status().is_server_error(),
     };
-    let status = failed.unwrap_or_else(|| http_status::of_handler(response.status().as_u16()));
+    let ending = ending.unwrap_or_else(|| http_status::of_handler(response.status().as_u16()).into());
     if is_counted {
-        let outcome = if has_failed { span.failure(&status) } else { Outcome::Succeeded };
+        let outcome = if has_failed { ending.failure() } else { Outcome::Succeeded };
         context.router.edges().count_request(began.elapsed(), outcome);
     }
     note_outcome(context, &request, response.status(), trace);
-    span.end(&mut response, status, has_failed);
+    span.end(&mut response, ending, has_failed);
     response
 }
 
@@ -179,22 +181,6 @@ fn note_outcome(context: &Context, request: &Request<()>, status: StatusCode, tr
 fn has_credentials(request: &Request<()>) -> bool {
     let headers = request.headers();
     headers.contains_key(AUTHORIZATION) || (headers.contains_key(COOKIE) && !is_owner(request))
-}
-
-/// Returns the status of a request without a response of its handler.
-fn failed_status(failure: &Failure, error: Option<CallError>) -> SpanStatus {
-    match error {
-        Some(error) => (&error).into(),
-        None => SpanStatus::Failed {
-            code: match failure.problem().status {
-                500 => ErrorCode::Internal,
-                // The handler has run, and its response is invalid.
-                502 => ErrorCode::Application,
-                _ => ErrorCode::Rejected,
-            },
-            message: failure.problem().detail.clone(),
-        },
-    }
 }
 
 async fn forward_to_handler(exchange: Exchange<'_>, incoming: Incoming) -> RequestOutcome {

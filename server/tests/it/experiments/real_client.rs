@@ -97,11 +97,10 @@ fn comparison_calls_no_handler_of_the_operator_and_is_incomplete_until_its_fault
 #[test]
 fn discovery_and_setup_of_a_comparison_reach_no_handler_of_the_operator() {
     const PREPARED: &str = r#"
-        name = "prepared"
         variables.product.discover = { path = "/", attribute = "data-product" }
         setup = [{ path = "/cart" }]
 
-        [[operation]]
+        [[operations]]
         name = "product"
         steps = [{ path = "/product/{product}" }]
     "#;

@@ -432,7 +432,7 @@ impl Queues {
                     .unwrap_or_else(|| watched.is_some_and(|watched| watched.paused)),
             without_consumer: consumer_problem.is_some(),
             consumer_problem,
-            takes_messages: watched.is_some_and(|watched| !watched.calls),
+            takes_messages: watched.is_none_or(|watched| !watched.calls),
             handler: self.settings().handler(name).cloned(),
             engine: Some(snapshot.engine.clone()),
             topic: options

@@ -19,7 +19,7 @@ use cleave_common::shutdown::Tasks;
 use cleave_grpc::access::Gate;
 use cleave_grpc::public::{PublicApi, PublicFunction};
 use cleave_protocol::http_call::Headers;
-use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, SpanStatus, TraceContext, TypeHash};
+use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, TraceContext, TypeHash};
 use http::{Request, Response};
 use hyper::body::Incoming;
 use tokio::sync::Semaphore;
@@ -65,8 +65,8 @@ struct Admitted<'f> {
     headers: Headers,
 }
 
-/// A response, and the status of the request's span.
-pub(super) type Answer = (Response<ResponseBody>, SpanStatus);
+/// A response, and how the request has ended.
+pub(super) type Answer = (Response<ResponseBody>, super::ending::Ending);
 
 impl Protocol {
     /// Returns the protocol, or `None` if the request is for a handler.

@@ -10,9 +10,10 @@ use cleave_protocol::http_call::TRACE_RECORDED;
 use cleave_protocol::readable::decode_letters;
 use cleave_protocol::span::Value;
 use cleave_protocol::url::without_tokens;
-use cleave_protocol::{ErrorCode, HandlerName, Outcome, Span, SpanKind, SpanStatus, TraceContext};
+use cleave_protocol::{ErrorCode, HandlerName, Span, SpanKind, SpanStatus, TraceContext};
 use http::{HeaderName, HeaderValue, Request, Response};
 
+use super::ending::Ending;
 use super::functions::Protocol;
 use super::request::request_authority;
 use super::response::ResponseBody;
@@ -35,8 +36,6 @@ pub(super) struct RequestSpan<'r> {
     inbound: Option<TraceContext>,
     /// The parent of the request's calls.
     pub(super) trace: TraceContext,
-    /// The outcome of its call, if that has an error. A status alone does not tell it.
-    pub(super) outcome: Option<Outcome>,
     span: Option<OpenSpan>,
     has_ended: bool,
 }
@@ -53,7 +52,6 @@ impl<'r> RequestSpan<'r> {
             began,
             inbound,
             trace: context.sampler.sample(inbound),
-            outcome: None,
             span: None,
             has_ended: false,
         };
@@ -70,14 +68,8 @@ impl<'r> RequestSpan<'r> {
         Propagated::of_request(self.request.headers(), self.inbound.is_some())
     }
 
-    /// Returns the outcome with which a request with a server error is counted. A function's own error is a failure then.
-    pub(super) fn failure(&self, status: &SpanStatus) -> Outcome {
-        let outcome = self.outcome.unwrap_or_else(|| Outcome::of_status(status, false));
-        if outcome.is_failure() { outcome } else { Outcome::Failed }
-    }
-
     /// Adds the headers of the trace to the response. A streamed body keeps the span open until its end.
-    pub(super) fn end(mut self, response: &mut Response<ResponseBody>, status: SpanStatus, has_failed: bool) {
+    pub(super) fn end(mut self, response: &mut Response<ResponseBody>, ending: Ending, has_failed: bool) {
         self.has_ended = true;
         let id = HeaderValue::try_from(self.trace.trace_id.to_string()).expect("hexadecimal digits");
         response.headers_mut().insert(X_TRACE_ID, id);
@@ -92,10 +84,8 @@ impl<'r> RequestSpan<'r> {
         record
             .attributes
             .push((fields::HTTP_RESPONSE_STATUS_CODE.into(), code));
-        record.status = status;
-        if let Some(outcome) = self.outcome {
-            record.set_outcome(outcome);
-        }
+        record.status = ending.status;
+        record.set_outcome(ending.outcome);
         self.add_route(record);
 
         response

@@ -38,8 +38,8 @@ impl PendingBlocks {
         rows.iter().filter(|(span, _)| !trace.has(span.span_id.0)).count() as u64
     }
 
-    /// Adds the spans that the trace does not have yet as one block.
-    fn add(&mut self, trace: &mut ActiveTrace, rows: &[(&Span, StringIds)]) {
+    /// Adds the spans that the trace does not have yet as one block. `rows` must fit in a block.
+    pub(super) fn add(&mut self, trace: &mut ActiveTrace, rows: &[(&Span, StringIds)]) {
         let mut new_rows = Vec::with_capacity(rows.len());
         for (span, numbers) in rows {
             if !trace.add(&SpanFacts::from_span(span, *numbers)) {
@@ -75,7 +75,7 @@ mod tests {
     use cleave_protocol::CallError;
 
     use super::*;
-    use crate::tests::span;
+    use crate::test_spans::span;
 
     #[test]
     fn full_trace_still_takes_failed_spans() {

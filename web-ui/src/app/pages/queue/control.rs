@@ -11,7 +11,7 @@ use super::send::{self, Target};
 use super::{replay, selection};
 use crate::app::components::{confirm, prose};
 use crate::app::live::live;
-use crate::app::optional::{ListSignal, OptionalSignal};
+use crate::app::optional::OptionalSignal;
 use crate::app::{api, focus};
 use crate::format;
 

@@ -90,8 +90,11 @@ impl OpenedFunction {
         if reply.is_err {
             redact_json(exchange.context.recorder.secrets(), &mut result);
             let status = Failure::bad_gateway("the function returned an error").status();
-            return Ok((response(status, JSON, result.to_string()), SpanStatus::Err));
+            return Ok((response(status, JSON, result.to_string()), SpanStatus::Err.into()));
         }
-        Ok((response(StatusCode::OK, JSON, result.to_string()), SpanStatus::Ok))
+        Ok((
+            response(StatusCode::OK, JSON, result.to_string()),
+            SpanStatus::Ok.into(),
+        ))
     }
 }

@@ -13,7 +13,7 @@ use super::{Answer, BLOCKING_BYTES_MIN, Exchange, REQUEST_BYTES_MAX, convert, fi
 use crate::body;
 use crate::error::Failure;
 use crate::headers::has_media_type;
-use crate::ingress::failed_status;
+use crate::ingress::ending::Ending;
 use crate::ingress::guard::Refused;
 use crate::ingress::is_owner;
 use crate::ingress::request::ClientBody;
@@ -24,19 +24,19 @@ const ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encodin
 /// Size in bytes from which on gzip saves more than its header takes.
 const COMPRESSED_BYTES_MIN: usize = 256;
 
-/// A status other than OK, with the status of the request's span.
-struct Failed(Status, SpanStatus);
+/// A status other than OK, with the ending of the request.
+struct Failed(Status, Ending);
 
 impl Failed {
-    fn new(status: Status, CallError { code, message, .. }: CallError) -> Self {
-        Self(status, SpanStatus::Failed { code, message })
+    fn new(status: Status, error: &CallError) -> Self {
+        Self(status, error.into())
     }
 }
 
 impl From<Status> for Failed {
     fn from(status: Status) -> Self {
         let error = status::to_call_error(&status);
-        Self::new(status, error)
+        Self::new(status, &error)
     }
 }
 
@@ -48,7 +48,7 @@ impl From<Failure> for Failed {
 
 impl From<Refused> for Failed {
     fn from(Refused(failure, error): Refused) -> Self {
-        Self(status_of(&failure), failed_status(&failure, error))
+        Self(status_of(&failure), Ending::of_failure(&failure, error.as_ref()))
     }
 }
 
@@ -62,7 +62,7 @@ pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
 
 pub(super) async fn respond(exchange: &Exchange<'_>, body: ClientBody) -> Answer {
     let (mut response, status) = match answer(exchange, body).await {
-        Ok(response) => (response, SpanStatus::Ok),
+        Ok(response) => (response, SpanStatus::Ok.into()),
         Err(Failed(status, of_span)) => (status.into_http(), of_span),
     };
     let headers = response.headers_mut();
@@ -118,14 +118,17 @@ async fn answer(exchange: &Exchange<'_>, body: ClientBody) -> Result<Response<Re
         .await;
     let reply = reply.map_err(|error| {
         let shown = context.client_error(&error, is_owner(request));
-        Failed::new(status::from_call_error(&shown), error)
+        Failed::new(status::from_call_error(&shown), &error)
     })?;
     if reply.is_err {
         let error = function
             .errors
             .describe(&reply.value, context.recorder.secrets())
             .map_err(|error| Status::internal(format!("the error is invalid: {error}")))?;
-        return Err(Failed(binding(function).encode_error(&error), SpanStatus::Err));
+        return Err(Failed(
+            binding(function).encode_error(&error),
+            SpanStatus::Err.into(),
+        ));
     }
     let own = Arc::clone(function);
     let value = reply.value;

@@ -21,12 +21,13 @@ use serde_json::value::RawValue;
 
 use super::{Answer, Exchange, REQUEST_BYTES_MAX, convert, fill, openapi};
 use crate::error::{Failure, PROBLEM_JSON, WRONG_METHOD};
+use crate::ingress::ending::Ending;
+use crate::ingress::error_page;
 use crate::ingress::guard::Refused;
 use crate::ingress::is_owner;
 use crate::ingress::request::ClientBody;
 use crate::ingress::response::ResponseBody;
 use crate::ingress::routes::outer_prefix;
-use crate::ingress::{error_page, failed_status};
 use crate::{body, headers};
 
 pub(super) const PREFIX: &str = "/~ingress/";
@@ -54,7 +55,7 @@ pub(super) async fn respond(exchange: &Exchange<'_>, body: ClientBody) -> Answer
         .unwrap_or_else(|Refused(failure, error)| {
             let failure = failure.with_trace_id(exchange.trace.trace_id);
             let response = error_page::problem_response(&failure).map(ResponseBody::from);
-            (response, failed_status(&failure, error))
+            (response, Ending::of_failure(&failure, error.as_ref()))
         });
     if *exchange.request.method() == Method::OPTIONS || response.status() == WRONG_METHOD {
         let is_document = exchange.request.uri().path().ends_with(DOCUMENT);
@@ -88,10 +89,10 @@ async fn answer(exchange: &Exchange<'_>, body: ClientBody) -> Result<Answer, Ref
             let document = openapi::document(&api, outer_prefix(request.headers()));
             Ok((
                 response(StatusCode::OK, JSON, format!("{document:#}\n")),
-                SpanStatus::Ok,
+                SpanStatus::Ok.into(),
             ))
         }
-        (&Method::OPTIONS, _) => Ok((no_content(), SpanStatus::Ok)),
+        (&Method::OPTIONS, _) => Ok((no_content(), SpanStatus::Ok.into())),
         (method, _) => Err(Failure::method_not_allowed(method, request.uri().path()).into()),
     }
 }
@@ -162,7 +163,7 @@ async fn call(
         problem["error"] = error.json;
         let mut response = response(failure.status(), PROBLEM_JSON, problem.to_string());
         failure.add_headers(response.headers_mut());
-        return Ok((response, SpanStatus::Err));
+        return Ok((response, SpanStatus::Err.into()));
     }
     let own = Arc::clone(function);
     let value = reply.value;
@@ -178,7 +179,7 @@ async fn call(
     });
     let text = text.await?.map_err(invalid)?;
     let response = text.map_or_else(no_content, |text| response(StatusCode::OK, JSON, text));
-    Ok((response, SpanStatus::Ok))
+    Ok((response, SpanStatus::Ok.into()))
 }
 
 fn arguments(function: &PublicFunction, body: &[u8]) -> Result<Bytes, Failure> {
