@@ -3,12 +3,13 @@
 //!
 //! Invariant: nothing here does I/O or reads a clock.
 
+pub mod answer;
 pub mod candidates;
 pub mod loops;
 pub mod statements;
 pub mod survey;
 #[cfg(any(test, feature = "test-util"))]
 pub mod test_traces;
-pub mod tokens;
+mod tokens;
 pub mod traced_calls;
 pub mod verdict;

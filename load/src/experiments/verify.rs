@@ -6,7 +6,6 @@
 //! middle of the last one, which shows what they had only in memory.
 
 mod analysis;
-mod answer;
 mod calls;
 pub mod concurrent;
 pub(super) mod contracts;
@@ -19,6 +18,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use cleave_load_analysis::answer;
 use cleave_load_analysis::statements::TracedStatements;
 use cleave_load_generator::progress::Sink;
 use cleave_load_generator::stop::Stop;

@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cleave_load_analysis::answer::{self, AnswerChange, AnswerResult, Comparison};
 use cleave_load_generator::workload::Workload;
 use cleave_report::format::plural;
 
-use super::answer::{self, AnswerChange, AnswerResult, Comparison};
 use super::calls::CallCounts;
 use super::finding::{AffectedRequests, Finding, FindingKind};
 use super::replay::{Replay, ReplayPlan, describe_request};

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use cleave_load_analysis::answer::{self, AnswerResult};
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::progress::Sink;
 use cleave_load_generator::stop::Stop;
@@ -18,7 +19,6 @@ use cleave_protocol::api::endpoints;
 use tokio::task::JoinSet;
 
 use super::analysis::count_unstable;
-use super::answer::{self, AnswerResult};
 use super::replay::{self, PlannedRequest, Visitors};
 use super::{INTERVAL_MIN, STOPPED};
 use crate::experiments::driver::Driver;
@@ -320,10 +320,10 @@ fn is_overloaded(outcome: &AnswerResult) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use cleave_load_analysis::answer::ComparableAnswer;
     use cleave_load_model::schedule::splitmix64;
 
     use super::*;
-    use crate::experiments::verify::answer::ComparableAnswer;
 
     /// Returns the number of changed answers that is reported. `body` gets true for the split, and a random number.
     fn reported(seed: u64, body: impl Fn(bool, u64) -> String) -> Option<usize> {

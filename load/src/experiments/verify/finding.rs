@@ -1,25 +1,8 @@
 //! `Finding`: a difference between two placements, with its remedy.
 
+pub use cleave_load_analysis::answer::FindingKind;
 use cleave_protocol::TraceId;
 use serde::Serialize;
-
-/// Kind of a finding, the most harmful first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum FindingKind {
-    /// A request fails only in one placement.
-    Error,
-    /// A function is called more often, or a part of an answer is repeated.
-    Duplicate,
-    /// A value is in the memory of an instance, and is lost with it.
-    InstanceState,
-    /// The answer has other content.
-    Answer,
-    /// The answer has the same content in another order.
-    Order,
-    /// A function without an error type is called in another process.
-    NoErrorType,
-}
 
 /// One finding.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use cleave_load_analysis::answer::{AnswerResult, ComparableAnswer};
 use cleave_load_generator::client::Response;
 use cleave_load_generator::session::Session;
 use cleave_load_generator::stop::Stop;
@@ -17,7 +18,6 @@ use cleave_load_model::secrets::Secrets;
 use cleave_protocol::TraceId;
 use tokio::time::MissedTickBehavior;
 
-use super::answer::{AnswerResult, ComparableAnswer};
 use super::calls::CallCounts;
 
 /// Results of all requests, in order.

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use cleave_load_analysis::answer::ComparableAnswer;
 use cleave_load_generator::client::{Failure, Target};
 use cleave_load_generator::test_server::ClosedPort;
 use cleave_load_generator::variables::VariableValues;
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::splitmix64;
 
-use super::super::answer::tests::page;
 use super::super::replay::{self, Exchange};
 use super::*;
 
@@ -23,6 +23,10 @@ steps = [{ path = "/price/{row}" }]
 name = "buy"
 steps = [{ method = "POST", path = "/tickets" }]
 "#;
+
+fn page(text: &str) -> AnswerResult {
+    Ok(ComparableAnswer::of_text(text))
+}
 const VISITS: usize = 20;
 const PRINT: &str = "booth -> office.print";
 

@@ -6,7 +6,7 @@ use http::StatusCode;
 use super::*;
 
 /// Returns an answer with this text. All answers have taken 30 ms.
-pub(in crate::experiments::verify) fn page(text: &str) -> AnswerResult {
+fn page(text: &str) -> AnswerResult {
     answer(200, &[], text.as_bytes())
 }
 

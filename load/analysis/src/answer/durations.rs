@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use cleave_load_analysis::tokens::is_word;
+use crate::tokens::is_word;
 
 /// What every measured time and its unit become.
 const MASK: &str = "0";

@@ -12,15 +12,15 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_load_analysis::tokens::{self, Hunk};
 use cleave_load_generator::client::{self, Failure, Response};
 use cleave_load_model::schedule::splitmix64;
 use http::header::HeaderMap;
+use serde::Serialize;
 
-use super::finding::FindingKind;
+use crate::tokens::{self, Hunk};
 
 /// Number of bytes of a body that are compared.
-pub(super) const BODY_BYTES_MAX: usize = 64 << 10;
+pub const BODY_BYTES_MAX: usize = 64 << 10;
 /// Number of characters of an excerpt in a report.
 const EXCERPT_CHARS_MAX: usize = 80;
 /// Number of equal tokens that an excerpt shows on each side of a difference.
@@ -39,47 +39,65 @@ const IGNORED_HEADERS: [&str; 9] = [
     cleave_protocol::http_call::TRACE_RECORDED,
 ];
 
+/// Kind of a finding, the most harmful first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FindingKind {
+    /// A request fails only in one placement.
+    Error,
+    /// A function is called more often, or a part of an answer is repeated.
+    Duplicate,
+    /// A value is in the memory of an instance, and is lost with it.
+    InstanceState,
+    /// The answer has other content.
+    Answer,
+    /// The answer has the same content in another order.
+    Order,
+    /// A function without an error type is called in another process.
+    NoErrorType,
+}
+
 /// A complete response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ComparableAnswer {
-    pub(super) status: u16,
+pub struct ComparableAnswer {
+    pub status: u16,
     /// Headers, one per line and sorted.
     headers: Arc<str>,
     /// The first [`BODY_BYTES_MAX`] bytes of the body, or a description of a binary one.
     body: Arc<str>,
     /// True if the body is longer.
-    pub(super) is_cut: bool,
+    pub is_cut: bool,
     /// Time from the request to the end of the response.
     elapsed: Duration,
 }
 
 /// Result of a request.
-pub(super) type AnswerResult = Result<ComparableAnswer, Failure>;
+pub type AnswerResult = Result<ComparableAnswer, Failure>;
 
 /// A difference between the answers of two placements.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct AnswerChange {
-    pub(super) kind: FindingKind,
+pub struct AnswerChange {
+    pub kind: FindingKind,
     /// Excerpt of the first placement's answer.
-    pub(super) expected: String,
+    pub expected: String,
     /// Excerpt of the other placement's answer.
-    pub(super) found: String,
+    pub found: String,
     /// Words that were removed or added.
-    pub(super) words: BTreeSet<String>,
+    pub words: BTreeSet<String>,
 }
 
 /// Comparison of the answers to one request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Comparison {
+pub struct Comparison {
     /// The difference between the placements, if there is one.
-    pub(super) change: Option<AnswerChange>,
+    pub change: Option<AnswerChange>,
     /// Words that differ between replays in the first placement.
-    pub(super) noise: BTreeSet<String>,
+    pub noise: BTreeSet<String>,
 }
 
 impl ComparableAnswer {
     /// Creates an answer from a response and its body.
-    pub(super) fn new(response: &Response, body: &[u8], elapsed: Duration) -> Self {
+    pub fn new(response: &Response, body: &[u8], elapsed: Duration) -> Self {
         let (part, is_cut) = match body.get(..BODY_BYTES_MAX) {
             Some(part) if body.len() > BODY_BYTES_MAX => (part, true),
             _ => (body, false),
@@ -99,8 +117,9 @@ impl ComparableAnswer {
         }
     }
 
-    #[cfg(test)]
-    pub(super) fn of_text(body: &str) -> Self {
+    /// Returns a successful answer with this body, which has taken no time.
+    #[cfg(any(test, feature = "test-util"))]
+    pub fn of_text(body: &str) -> Self {
         Self {
             status: 200,
             headers: "".into(),
@@ -111,7 +130,7 @@ impl ComparableAnswer {
     }
 
     /// Changes the text of the headers and of the body.
-    pub(super) fn map_text(self, change: impl Fn(&str) -> String) -> Self {
+    pub fn map_text(self, change: impl Fn(&str) -> String) -> Self {
         Self {
             headers: change(&self.headers).into(),
             body: change(&self.body).into(),
@@ -149,7 +168,7 @@ fn describe_binary(body: &[u8]) -> String {
 }
 
 /// Compares the answers to one request. `expected` are those of the first placement, `found` those of the other one.
-pub(super) fn compare(expected: &[&AnswerResult], found: &[&AnswerResult]) -> Comparison {
+pub fn compare(expected: &[&AnswerResult], found: &[&AnswerResult]) -> Comparison {
     let (expected_status, found_status) = match (stable_status(expected), stable_status(found)) {
         (Some(expected), Some(found)) => (expected, found),
         (None, _) => {
@@ -213,12 +232,12 @@ fn describe_status(status: Status) -> String {
 }
 
 /// Returns true if there is no response, or one that reports a failure of the server.
-pub(super) fn is_failure(outcome: &AnswerResult) -> bool {
+pub fn is_failure(outcome: &AnswerResult) -> bool {
     status(outcome).is_none_or(|status| status >= 500)
 }
 
 /// Returns the status and the start of the body, or the reason why there is no response.
-pub(super) fn describe(outcome: &AnswerResult) -> String {
+pub fn describe(outcome: &AnswerResult) -> String {
     match outcome {
         Ok(answer) => answer.summary(),
         Err(failure) => failure.to_string(),
@@ -419,4 +438,4 @@ fn excerpt(text: &str) -> String {
 }
 
 #[cfg(test)]
-pub(super) mod tests;
+mod tests;
