@@ -13,7 +13,7 @@ pub mod junit;
 mod repeat;
 mod store;
 
-pub use store::{Error, REPORT_BYTES_MAX, RUNS_MAX, Store};
+pub use store::{Error, REPORT_BYTES_MAX, RUNS_MAX, Running, Store};
 
 #[cfg(test)]
 mod tests;

@@ -153,6 +153,9 @@ pub struct Report {
     pub thresholds: Vec<ThresholdResult>,
     /// True if the run was stopped early.
     pub interrupted: bool,
+    /// True if the run is still measuring, so that its faults are missing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub running: bool,
     /// Injected faults that were active at the start or the end of the run. Absent if there were none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<String>,

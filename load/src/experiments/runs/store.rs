@@ -1,9 +1,10 @@
 //! `Store`: the folder of stored runs, one report as JSON each, named after the number of the run.
 //!
 //! A file appears complete or not at all, and no number is used twice, also if several runs end at the same time. A
-//! damaged file affects only its own run. Only the user can read the files, which have the values of the requests.
+//! damaged file affects only its own run. A run that is stored before its end holds a lock on its file, which ends with
+//! its process. Only the user can read the files, which have the values of the requests.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -34,12 +35,21 @@ pub struct Store {
     directory: PathBuf,
 }
 
+/// Marks a stored run as running, until this is dropped or the run is stored again.
+#[derive(Debug)]
+pub struct Running {
+    _locked: File,
+}
+
 /// Reason for a failed operation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// No stored run has this number or name.
     #[error("no stored run is called `{0}`; `cleave load ls` lists them")]
     NotFound(String),
+    /// The run has not ended.
+    #[error("run {0} is still being measured; wait for its end or stop it")]
+    Running(u32),
     /// The file of a run cannot be read.
     #[error("run {id} cannot be read: {reason}; `cleave load rm {id}` deletes it")]
     Damaged {
@@ -107,6 +117,13 @@ impl Store {
         Ok(id)
     }
 
+    /// Tells all readers that a stored run goes on. Its file says that it has ended early, which is true if it is killed.
+    pub fn mark_running(&self, id: u32) -> Result<Running, Error> {
+        let file = File::open(self.path(id)).map_err(|error| self.failed(error))?;
+        file.lock().map_err(|error| self.failed(error))?;
+        Ok(Running { _locked: file })
+    }
+
     /// Returns all runs, the newest first.
     pub fn list(&self) -> Result<Vec<LoadRun>, Error> {
         let mut runs = Vec::new();
@@ -128,7 +145,7 @@ impl Store {
 
     /// Reads a run.
     pub fn read(&self, id: u32) -> Result<Report, Error> {
-        let json = read_file(&self.path(id)).map_err(|error| match error.kind() {
+        let (json, is_running) = read_file(&self.path(id)).map_err(|error| match error.kind() {
             ErrorKind::NotFound => Error::NotFound(id.to_string()),
             _ => Error::Damaged {
                 id,
@@ -139,6 +156,8 @@ impl Store {
             Report::from_json(&json).map_err(|InvalidInput { reason }| Error::Damaged { id, reason })?;
         // A copied file has the number of its name.
         report.run.get_or_insert_default().id = id;
+        report.running = is_running;
+        report.interrupted &= !is_running;
         Ok(report)
     }
 
@@ -168,8 +187,12 @@ impl Store {
         found.ok_or_else(|| Error::NotFound(selector.to_owned()))
     }
 
-    /// Deletes a run.
+    /// Deletes a run, unless it is running.
     pub fn remove(&self, id: u32) -> Result<(), Error> {
+        if File::open(self.path(id)).is_ok_and(|file| is_locked(&file)) {
+            return Err(Error::Running(id));
+        }
+
         fs::remove_file(self.path(id)).map_err(|error| match error.kind() {
             ErrorKind::NotFound => Error::NotFound(id.to_string()),
             _ => self.failed(error),
@@ -255,7 +278,7 @@ impl Store {
         }
         let mut runs = self.list()?;
         // A file that is no report may belong to something else.
-        runs.retain(|run| run.id != stored && run.damaged.is_none());
+        runs.retain(|run| run.id != stored && run.damaged.is_none() && !run.running);
         runs.sort_by_key(|run| (run.name.is_some(), run.id));
         for run in runs.iter().take(excess) {
             match self.remove(run.id) {
@@ -268,15 +291,21 @@ impl Store {
     }
 }
 
-fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+/// Returns the content of a run's file, and whether that run goes on.
+fn read_file(path: &Path) -> io::Result<(Vec<u8>, bool)> {
+    let file = File::open(path)?;
+    let is_running = is_locked(&file);
+
     let mut bytes = Vec::new();
-    File::open(path)?
-        .take(REPORT_BYTES_MAX + 1)
-        .read_to_end(&mut bytes)?;
+    file.take(REPORT_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > REPORT_BYTES_MAX {
         return Err(io::Error::other("larger than 32 MiB, so it is not a report"));
     }
-    Ok(bytes)
+    Ok((bytes, is_running))
+}
+
+fn is_locked(file: &File) -> bool {
+    matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
 }
 
 fn is_number(text: &str) -> bool {
@@ -310,6 +339,7 @@ fn summarize(report: &Report) -> LoadRun {
         build: report.build,
         exit_code: report.exit_code(),
         interrupted: report.interrupted,
+        running: report.running,
         warnings: report.warnings(),
         verdict: report.ranking.is_some().then(|| report.summary().title),
         scenario: report.scenario.clone(),

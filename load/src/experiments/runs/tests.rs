@@ -40,6 +40,26 @@ impl TestStore {
 }
 
 #[test]
+fn run_that_is_stored_before_its_end_has_ended_early_only_without_its_process() {
+    let test = TestStore::new();
+    let mut report = comparison();
+    report.interrupted = true;
+    let id = test.store.save(&mut report, None, 5).unwrap();
+    let state = || {
+        let run = test.store.list().unwrap().remove(0);
+        (run.running, run.interrupted)
+    };
+
+    let running = test.store.mark_running(id).unwrap();
+    assert_eq!(state(), (true, false));
+    assert!(matches!(test.store.remove(id), Err(Error::Running(_))));
+
+    drop(running);
+    assert_eq!(state(), (false, true));
+    test.store.remove(id).unwrap();
+}
+
+#[test]
 fn stored_report_is_read_unchanged() {
     let test = TestStore::new();
     assert_eq!(test.store.list().unwrap(), []);

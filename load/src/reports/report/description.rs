@@ -325,7 +325,11 @@ impl Report {
         } else {
             format::plural(self.rounds as u64, "round", "rounds")
         };
-        let early = if self.interrupted { ", cut short" } else { "" };
+        let early = match (self.running, self.interrupted) {
+            (true, _) => ", still running",
+            (false, true) => ", cut short",
+            (false, false) => "",
+        };
         let is_single = self
             .placements
             .iter()

@@ -79,6 +79,7 @@ impl From<runs::Error> for Error {
     fn from(error: runs::Error) -> Self {
         match error {
             runs::Error::NotFound(id) => Self::NotFound(id),
+            runs::Error::Running(id) => Self::InProgress(id),
             error => Self::Io(error.to_string()),
         }
     }
@@ -295,25 +296,12 @@ impl LoadTests {
 
     /// Returns the stored runs, the newest first. Blocks on files.
     pub fn runs(&self) -> Result<Vec<LoadRun>, Error> {
-        let mut runs = self.store.list()?;
-        for run in &mut runs {
-            run.interrupted &= !self.is_in_progress(run.id);
-        }
-        Ok(runs)
+        Ok(self.store.list()?)
     }
 
     /// Reads the report of a stored run. Blocks on files.
     pub fn report(&self, id: u32) -> Result<Report, Error> {
-        let mut report = self.store.read(id)?;
-        report.interrupted &= !self.is_in_progress(id);
-        Ok(report)
-    }
-
-    /// Returns true if the faults of a run are still being measured. Until then, its file says that it has ended early.
-    fn is_in_progress(&self, id: u32) -> bool {
-        let current = self.current.lock();
-        let progress = current.as_ref().map(|current| &current.progress);
-        progress.is_some_and(|progress| progress.is_running() && progress.test.run == Some(id))
+        Ok(self.store.read(id)?)
     }
 
     /// Compares a stored run with an earlier one. Blocks on files.
@@ -333,9 +321,7 @@ impl LoadTests {
 
     /// Deletes a stored run and its entered scenario. Blocks on files.
     pub fn remove(&self, id: u32) -> Result<(), Error> {
-        if self.is_in_progress(id) {
-            return Err(Error::InProgress(id));
-        }
+        self.store.remove(id)?;
 
         if let Some(last) = self.current.lock().as_mut()
             && last.progress.test.run == Some(id)
@@ -343,7 +329,7 @@ impl LoadTests {
             last.entered = None;
         }
         self.entered.lock().remove(&id);
-        Ok(self.store.remove(id)?)
+        Ok(())
     }
 }
 

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use cleave_common::clock::Clock;
 use cleave_load::experiments::measure::{self, Outcome, Setting};
 use cleave_load::experiments::run::{Options, USERS};
+use cleave_load::experiments::runs::Running;
 use cleave_load::experiments::runs::diff::Baseline;
 use cleave_load::experiments::verify::concurrent::ComposedFile;
 use cleave_load::reports::diff::RunDiff;
@@ -158,7 +159,9 @@ impl Execution {
         self.check_unconfirmed(&setting.options).await?;
 
         let began_unix_ms = Clock::system().unix_ms();
-        match interruptible(async |stop| Box::pin(self.measure(&setting, stop)).await).await? {
+        let mut running = None;
+        let measuring = async |stop: &Stop| Box::pin(self.measure(&setting, stop, &mut running)).await;
+        match interruptible(measuring).await? {
             Outcome::Measured(mut report) => {
                 let code = self.deliver(&mut report)?;
                 self.name_traces(&report, began_unix_ms);
@@ -228,7 +231,13 @@ impl Execution {
         })
     }
 
-    async fn measure(&self, setting: &Setting, stop: &Stop) -> Result<Outcome, Error> {
+    /// `running` gets the mark of a run that is stored before its end.
+    async fn measure(
+        &self,
+        setting: &Setting,
+        stop: &Stop,
+        running: &mut Option<Running>,
+    ) -> Result<Outcome, Error> {
         let sink = self.sink();
         let findings = match &self.node {
             NodeKind::OfFiles { composed, .. } => check_answers::run(setting, composed, stop, &sink).await?,
@@ -241,6 +250,8 @@ impl Execution {
             has_findings = true;
             // If this fails, so does the attempt at the end, which names the reason.
             if let Ok(Some(run)) = self.save(report) {
+                let store = self.output.saving.folder.store().ok();
+                *running = store.and_then(|store| store.mark_running(run).ok());
                 self.output.progress.report_stored(run);
             }
         };

@@ -185,6 +185,10 @@ fn table(runs: &[LoadRun], now_unix_ms: u64) -> String {
 
 /// Describes the exit code of a run and its warnings, after the verdict of a ranking.
 fn result(run: &LoadRun) -> String {
+    if run.running {
+        return "running".to_owned();
+    }
+
     let has_changed = run
         .warnings
         .iter()
@@ -242,7 +246,8 @@ fn show(args: &ShowArgs) -> Result<(), Error> {
             .map_or_else(String::new, |name| format!(" `{name}`"));
         let now = Clock::system().now_ms();
         let age = age(now.saturating_sub(run.ended_unix_ms));
-        text = format!("run {}{name}, {age} ago\n{text}", run.id);
+        let state = if report.running { "still running".to_owned() } else { format!("{age} ago") };
+        text = format!("run {}{name}, {state}\n{text}", run.id);
     }
     print(&text)
 }
@@ -287,7 +292,8 @@ fn rm(args: &RemoveArgs) -> Result<(), Error> {
                 "kept `{id}.json`, which is not a report; `cleave load rm {id}` deletes it"
             ));
         }
-        reports.iter().map(|run| run.id).collect()
+        let ended = reports.iter().filter(|run| !run.running);
+        ended.map(|run| run.id).collect()
     } else {
         // Nothing is deleted if one of them does not exist.
         args.runs

@@ -72,8 +72,14 @@ fn comparison_calls_no_handler_of_the_operator_and_is_incomplete_until_its_fault
     let arguments = "--scenario requests.toml --split cart --faults --rate 20 --duration 1s";
     let mut load = start_load(&home, arguments);
     wait_for_progress(&home, "without a fault");
-    // A process that is killed now leaves this.
-    assert!(listed().contains("ended early"));
+    assert!(listed().contains("running"), "{}", listed());
+    let shown = cleave_in(&home.folder(), &["load", "show", "last", "--runs-dir=runs"])
+        .ok()
+        .stdout;
+    assert!(
+        shown.contains("still running") && !shown.contains("Stopped"),
+        "{shown}"
+    );
 
     send_signal(load.id(), libc::SIGINT);
     let (_, screen) = load.wait_exit();

@@ -279,7 +279,9 @@ async fn entered_scenario_belongs_to_its_user_and_ends_with_its_run() {
     assert_eq!(repeated(None), None);
 
     // The test would store it again.
+    let running = tests.store.mark_running(7).unwrap();
     assert!(matches!(tests.remove(7), Err(Error::InProgress(7))));
+    drop(running);
     tests.current.lock().as_mut().unwrap().progress.test.state = LoadTestState::Finished;
     assert_eq!(tests.status().test.unwrap().run, Some(7));
 

@@ -34,6 +34,9 @@ pub struct LoadRun {
     pub exit_code: u8,
     /// True if the run was stopped early.
     pub interrupted: bool,
+    /// True if the run is still measuring.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub running: bool,
     /// Reasons to distrust the run, and missed thresholds.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<LoadWarning>,
