@@ -165,10 +165,11 @@ impl Run<'_> {
         }
 
         let length = loads.operations.block_length();
+        let look_s = (length * 2 * OBSERVATIONS_MIN as u32).as_secs();
         (self.driver.sink)(&Event::Notice(format!(
-            "Keeping {} busy on one side after the other: at least {} s.",
+            "Keeping {} busy on one side after the other: at least {look_s} s, and {} times as long if that leaves it open.",
             format::list(&split.handlers),
-            (length * 2 * OBSERVATIONS_MIN as u32).as_secs()
+            judgement::LOOKS
         )));
         // The base starts its instances too.
         self.busy_block(base, loads, "trial", 0, TRIAL).await?;

@@ -42,6 +42,8 @@ pub enum BusyOutcome {
     Harmed,
     /// It differs by less than users notice.
     Same,
+    /// It is not noticeably lower in the split. The rounds do not show whether it is higher.
+    NotProtected,
     /// The rounds vary too much.
     #[default]
     Undecided,
@@ -88,7 +90,11 @@ impl Busy {
     pub fn sentence(&self) -> String {
         let subject = self.subject();
         let reason = match self.outcome {
-            BusyOutcome::Protected | BusyOutcome::Harmed | BusyOutcome::Same | BusyOutcome::Undecided => {
+            BusyOutcome::Protected
+            | BusyOutcome::Harmed
+            | BusyOutcome::Same
+            | BusyOutcome::NotProtected
+            | BusyOutcome::Undecided => {
                 return self.comparison();
             }
             BusyOutcome::TooLittleCpu => {
@@ -198,6 +204,7 @@ impl Busy {
                 self.cores
             ),
             BusyOutcome::Same => format!("differs by less than users notice: {both}"),
+            BusyOutcome::NotProtected => format!("gains nothing that users notice: {both}"),
             _ => format!("varies too much between the rounds for an answer: {both}"),
         };
         format!("{start}, the others' p95 {figures}.")

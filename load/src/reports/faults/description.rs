@@ -100,8 +100,13 @@ impl FaultReport {
     fn benefits(&self, side: &str) -> String {
         let [more, fewer, same] =
             [Gain::More, Gain::Fewer, Gain::None].map(|gain| self.failures_with(side, gain));
-        let [faster, slower, equal] = [BusyOutcome::Protected, BusyOutcome::Harmed, BusyOutcome::Same]
-            .map(|outcome| self.busy_with(side, outcome));
+        let outcomes = [
+            BusyOutcome::Protected,
+            BusyOutcome::Harmed,
+            BusyOutcome::Same,
+            BusyOutcome::NotProtected,
+        ];
+        let [faster, slower, equal, no_faster] = outcomes.map(|outcome| self.busy_with(side, outcome));
         let clauses = |parts: [(&str, Option<String>); 2]| {
             let clauses = parts
                 .into_iter()
@@ -113,7 +118,9 @@ impl FaultReport {
         let gains = clauses([("more requests succeed", more), ("the others are faster", faster)]);
         let losses = clauses([(fewer_text, fewer), ("the others are slower", slower)]);
         let same = same.map(|when| format!("nothing {when}"));
-        let equal = equal.map(|when| format!("no noticeable gain in this run {when}"));
+        let equal = equal
+            .or(no_faster)
+            .map(|when| format!("no noticeable gain in this run {when}"));
         match (gains, losses, same.or(equal)) {
             (Some(gains), None, _) => gains,
             (Some(gains), Some(losses), _) => format!("{gains}, but {losses}"),

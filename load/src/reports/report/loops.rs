@@ -128,7 +128,9 @@ fn calls(callee: &HandlerName, function: Option<&str>) -> String {
 pub(super) fn section(placement: &PlacementResult) -> Option<Section> {
     let advice = format!(
         "One call of a handler repeats each of these at least {LOOP_MIN} times. Use one call for all items, or one \
-         statement for all rows, such as a join. For an example, see `cleave trace {}`.",
+         statement for all rows, such as a join. These are the times in {}; a loop across a cut costs more. For an \
+         example, see `cleave trace {}`.",
+        placement.name,
         placement.loops.first()?.trace_id
     );
 

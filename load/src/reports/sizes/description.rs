@@ -40,7 +40,7 @@ impl Sizes {
             let seconds = self.requests as f64 / self.measured_per_s;
             match self.cores_interval() {
                 Some(ends) => format!(
-                    "Sizes are upper ends: {} cores in all, at this machine's speed in {seconds:.0} s.",
+                    "Sizes are the upper end of {} cores, measured on this machine for {seconds:.0} s.",
                     cores_range(ends)
                 ),
                 None => {
@@ -140,7 +140,7 @@ impl Sizes {
 
         let clause = cap.clause();
         Some(if cap.rate_per_s >= rate_per_s {
-            format!("Their CPU time allows the rate: {clause}.")
+            format!("That does not cap the rate: {clause}.")
         } else if cap.is_of_instance {
             format!("That caps the rate: {clause}. More cores do not help.")
         } else {
@@ -169,7 +169,7 @@ impl Sizes {
             )],
         };
 
-        let remedy = "On a virtual machine, that speed can change by a factor of two between runs, which no single run shows.";
+        let remedy = "The speed of a virtual machine can change by a factor of two between runs, which no single run shows.";
         sentences.extend(self.caveat().map(|caveat| format!("{caveat} {remedy}")));
         sentences.push(
             "All handlers ran outside of the home node, as replicas must. Those that you leave on it need less CPU \

@@ -131,7 +131,7 @@ fn sqlite_shares_the_cores_of_the_home_node() {
 
     let cap = "home and rest serve up to ≈1,920/s on this machine's 4 cores";
     let said = |rate_per_s| with_sqlite(rate_per_s).obstacles().pop().unwrap();
-    assert_eq!(said(1_000.0), format!("Their CPU time allows the rate: {cap}."));
+    assert_eq!(said(1_000.0), format!("That does not cap the rate: {cap}."));
     assert_eq!(
         said(3_000.0),
         format!("That caps the rate: {cap}. The home node needs a machine with ≈7 cores.")

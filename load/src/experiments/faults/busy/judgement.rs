@@ -85,6 +85,10 @@ pub(super) fn judge(busy: &mut Busy, names: [&str; 2], blocks: &[Vec<Block>; 2])
     let limit_ns = unnoticed_ns(difference.base.min(difference.other));
     let is_unnoticed = interval.is_some_and(|(low, high)| high.max(-low) <= limit_ns)
         && base.p95_ns.abs_diff(split.p95_ns) as f64 <= limit_ns;
+    // A split can save at most the time that the monolith takes, however much the rounds vary.
+    let saves_little = base.p95_ns as f64 <= limit_ns
+        || (interval.is_some_and(|(low, _)| -low <= limit_ns)
+            && base.p95_ns.saturating_sub(split.p95_ns) as f64 <= limit_ns);
     let shares_one_core = busy.cores == busy.own_cores + 1;
 
     busy.rounds = blocks[0].len();
@@ -93,6 +97,7 @@ pub(super) fn judge(busy: &mut Busy, names: [&str; 2], blocks: &[Vec<Block>; 2])
     match outcome {
         BusyOutcome::Protected | BusyOutcome::Harmed => outcome,
         _ if is_unnoticed => BusyOutcome::Same,
+        _ if saves_little => BusyOutcome::NotProtected,
         _ if shares_one_core => BusyOutcome::TooFewCores,
         _ => outcome,
     }
@@ -219,6 +224,21 @@ mod tests {
             "{}",
             open.sentence()
         );
+    }
+
+    #[test]
+    fn split_with_stalls_cannot_protect_operations_that_are_fast_in_the_monolith() {
+        let block = |ms: u64| Block {
+            others_ns: vec![ms * MS; 20],
+            ..side([1; 6], 1).remove(0)
+        };
+        let judged = |base_ms: [u64; 6]| {
+            let [base, split] = [base_ms, [9, 10, 70, 9, 55, 10]].map(|rounds| rounds.map(block).into());
+            outcome(base, split)
+        };
+
+        assert_eq!(judged([7, 8, 7, 6, 8, 7]), BusyOutcome::NotProtected);
+        assert_eq!(judged([30, 31, 29, 30, 32, 30]), BusyOutcome::Undecided);
     }
 
     #[test]
