@@ -15,8 +15,8 @@ use std::time::Duration;
 use cleave_load_generator::client::{self, Failure, Response};
 use cleave_load_model::schedule::splitmix64;
 use http::header::HeaderMap;
-use serde::Serialize;
 
+use crate::finding_kind::FindingKind;
 use crate::tokens::{self, Hunk};
 
 /// Number of bytes of a body that are compared.
@@ -38,24 +38,6 @@ const IGNORED_HEADERS: [&str; 9] = [
     "x-trace-id",
     cleave_protocol::http_call::TRACE_RECORDED,
 ];
-
-/// Kind of a finding, the most harmful first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum FindingKind {
-    /// A request fails only in one placement.
-    Error,
-    /// A function is called more often, or a part of an answer is repeated.
-    Duplicate,
-    /// A value is in the memory of an instance, and is lost with it.
-    InstanceState,
-    /// The answer has other content.
-    Answer,
-    /// The answer has the same content in another order.
-    Order,
-    /// A function without an error type is called in another process.
-    NoErrorType,
-}
 
 /// A complete response.
 #[derive(Debug, Clone, PartialEq, Eq)]

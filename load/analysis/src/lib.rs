@@ -5,6 +5,7 @@
 
 pub mod answer;
 pub mod candidates;
+pub mod finding_kind;
 pub mod loops;
 pub mod statements;
 pub mod survey;

@@ -249,6 +249,7 @@ pub(crate) fn comparison() -> Report {
             found: "2.00 ms".to_owned(),
         }],
         interrupted: false,
+        running: false,
         faults: Vec::new(),
         notes: Vec::new(),
         experiment: None,
