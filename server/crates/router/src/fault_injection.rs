@@ -16,7 +16,7 @@ use cleave_protocol::{CallError, ErrorCode};
 
 use super::bound_route::BoundRoute;
 use super::open_call::OpenCall;
-use super::spans::{mark_answered, mark_refused_delivery};
+use super::spans::{mark_answered, mark_refusal};
 use super::{Attempt, AttemptResult, History, Router};
 
 /// Share of the calls that are late if a fault reorders them.
@@ -73,7 +73,7 @@ impl Router {
             span.record_fault_delay(began);
         }
         if let Err(error) = held {
-            let error = mark_refused_delivery(&call, error);
+            let error = mark_refusal(&call, error);
             let result = AttemptResult::new(Err(error), &call, send, entered);
             return self.record_outcome(attempt, &call, entered, result);
         }

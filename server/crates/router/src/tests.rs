@@ -72,7 +72,7 @@ impl Harness {
         assert!(counters.len() <= 1);
         counters
             .first()
-            .map(|edge| (edge.calls, edge.errors, edge.returned_errors))
+            .map(|edge| (edge.calls, edge.errors.total(), edge.returned_errors))
     }
 
     async fn call(&self, call: Call) -> Result<Reply, CallError> {
