@@ -92,7 +92,7 @@ pub(super) async fn respond(
     let began = Instant::now();
     let (parts, body) = request.into_parts();
     let request = Request::from_parts(parts, ());
-    let mut span = RequestSpan::begin(context, &request, began);
+    let span = RequestSpan::begin(context, &request, began);
     let (trace, propagated) = (span.trace, span.propagated());
     let is_head = *request.method() == Method::HEAD;
     let exchange = Exchange {
