@@ -35,7 +35,7 @@ struct SoakTest {
     count: u32,
 }
 
-const TESTS: [SoakTest; 16] = [
+const TESTS: [SoakTest; 17] = [
     SoakTest {
         name: "power-cuts",
         binary: &["--package", "cleave-broker", "--lib"],
@@ -140,6 +140,13 @@ const TESTS: [SoakTest; 16] = [
         test: "every_lab_is_completed",
         variable: "CLEAVE_LAB_ROUNDS",
         count: 1,
+    },
+    SoakTest {
+        name: "lessons",
+        binary: INTEGRATION,
+        test: "all_labs_leave",
+        variable: "CLEAVE_LESSON_ROUNDS",
+        count: 3,
     },
     SoakTest {
         name: "tutorial",

@@ -32,6 +32,8 @@ pub(super) struct AccessControl {
     older: VecDeque<(Instant, Arc<Routes>)>,
     /// Nodes that may act for handlers.
     callers: HashSet<NodeName>,
+    /// Most handlers that any routes have had since memory was last released.
+    handlers_peak: usize,
 }
 
 impl AccessControl {
@@ -47,6 +49,7 @@ impl AccessControl {
     /// Makes these routes the current ones.
     pub(super) fn apply(&mut self, quic: &PeerTransport, routes: &Arc<Routes>) {
         self.prepared = None;
+        self.handlers_peak = self.handlers_peak.max(routes.handlers.len());
         let now = Instant::now();
         let before = std::mem::replace(&mut self.current, Arc::clone(routes));
         if !grants_equal(&before, routes) {
@@ -56,10 +59,17 @@ impl AccessControl {
         self.update_endpoint(quic);
     }
 
-    /// Removes expired routes.
-    pub(super) fn prune_expired(&mut self, quic: &PeerTransport) {
+    /// Removes expired routes. Returns true if the last ones with removed handlers are gone. Their permissions grow with
+    /// the square of the number of handlers, so much memory can be free then.
+    pub(super) fn prune_expired(&mut self, quic: &PeerTransport) -> bool {
         self.prune(Instant::now());
         self.update_endpoint(quic);
+
+        let most = self
+            .all_routes()
+            .map(|routes| routes.handlers.len())
+            .fold(0, usize::max);
+        std::mem::replace(&mut self.handlers_peak, most) > most
     }
 
     /// Withdraws what only replaced routes grant to processes that have ended.

@@ -300,7 +300,10 @@ impl LocalNode {
                 .await
                 .is_some()
             {
-                local_node.access.lock().prune_expired(&local_node.quic);
+                let has_shrunk = local_node.access.lock().prune_expired(&local_node.quic);
+                if has_shrunk {
+                    let _ = tokio::task::spawn_blocking(|| cleave_os::system().release_memory()).await;
+                }
             }
         });
     }

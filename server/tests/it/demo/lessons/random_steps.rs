@@ -21,13 +21,14 @@ const SEED: u64 = 99;
 const ROUNDS: usize = 3;
 const STEPS_PER_ROUND: usize = 25;
 
-/// Each lab with the participant that gets faults.
-const LABS: [(&str, &str); 5] = [
-    ("two-phase-commit", "payment-1"),
+/// A lab, and its participant that gets faults.
+type Lab = (&'static str, &'static str);
+
+const SMALL_LABS: [Lab; 2] = [("two-phase-commit", "payment-1"), ("pubsub", "search-1")];
+const LARGE_LABS: [Lab; 3] = [
     ("paxos", "acceptor-1"),
     ("raft", "raft-1"),
     ("gossip", "gossip-01"),
-    ("pubsub", "search-1"),
 ];
 /// The delays tell whose fault it is.
 const OPERATOR_DELAY_MS: u64 = 1;
@@ -66,6 +67,7 @@ impl Settings {
 
 struct Scenario<'a> {
     api: &'a Client,
+    labs: &'a [Lab],
     random: StdRng,
     /// What the operator has set.
     expected: Settings,
@@ -98,8 +100,8 @@ impl Scenario<'_> {
 
     /// Chance alone could leave out a lab.
     fn start_all_labs(&mut self) {
-        for (lab, _) in LABS {
-            self.owners.insert(lab, 0);
+        for (lab, _) in self.labs {
+            self.owners.insert(*lab, 0);
             self.tab(0).start_lab(lab);
         }
     }
@@ -120,7 +122,7 @@ impl Scenario<'_> {
     }
 
     fn step_of_lab(&mut self, index: usize) {
-        let (lab, participant) = *LABS.choose(&mut self.random).expect("there are labs");
+        let (lab, participant) = *self.labs.choose(&mut self.random).expect("there are labs");
         let repeats = self.random.random_ratio(1, 3);
         if !self.expected.handlers.contains(participant) && !self.owners.contains_key(lab) {
             self.owners.insert(lab, index);
@@ -176,7 +178,7 @@ impl Scenario<'_> {
     }
 
     fn change_of_operator(&mut self) {
-        let (lab, participant) = *LABS.choose(&mut self.random).expect("there are labs");
+        let (lab, participant) = *self.labs.choose(&mut self.random).expect("there are labs");
         let is_on = self.random.random();
         match self.random.random_range(0..5) {
             0 if is_on => self.place(&json!({"mode": "groups", "groups": [["cart", "catalog"]]})),
@@ -242,6 +244,18 @@ fn memory_bytes(api: &Client) -> u64 {
 
 #[test]
 fn node_has_only_the_settings_of_the_operator_and_its_former_memory_afterwards() {
+    run(&SMALL_LABS, ROUNDS);
+}
+
+#[test]
+#[ignore = "soak: the node keeps the routes of seventy participants for a minute"]
+fn all_labs_leave_no_settings_and_no_memory() {
+    let rounds =
+        std::env::var("CLEAVE_LESSON_ROUNDS").map_or(ROUNDS, |count| count.parse().expect("a number"));
+    run(&[SMALL_LABS.as_slice(), &LARGE_LABS].concat(), rounds);
+}
+
+fn run(labs: &[Lab], rounds: usize) {
     let workspace = Workspace::new();
     let shop = workspace.open(&DEMO);
     let api = &shop.cleave;
@@ -251,16 +265,21 @@ fn node_has_only_the_settings_of_the_operator_and_its_former_memory_afterwards()
     let first_bytes = memory_bytes(api);
     let mut scenario = Scenario {
         api,
+        labs,
         random: StdRng::seed_from_u64(SEED),
         expected: first.clone(),
         tabs: ["left", "right"].map(str::to_owned),
         owners: BTreeMap::new(),
     };
 
-    let offered = api.fetch(&endpoints::LABS).items.into_iter().map(|lab| lab.name);
-    assert_eq!(Vec::from_iter(offered), LABS.map(|(lab, _)| lab));
+    let offered = api.fetch(&endpoints::LABS).items;
+    assert_eq!(
+        offered.len(),
+        SMALL_LABS.len() + LARGE_LABS.len(),
+        "list each lab here"
+    );
     scenario.start_all_labs();
-    for _ in 0..ROUNDS {
+    for _ in 0..rounds {
         (0..STEPS_PER_ROUND).for_each(|_| scenario.step());
         (0..scenario.tabs.len()).for_each(|index| scenario.close(index));
         scenario.expected.await_on(api);
@@ -268,7 +287,7 @@ fn node_has_only_the_settings_of_the_operator_and_its_former_memory_afterwards()
 
     // The operator's own processes and labs need memory, too.
     scenario.place(&json!(first.placement));
-    for (lab, _) in LABS {
+    for (lab, _) in labs {
         scenario.set_lab(lab, false);
     }
     wait_for(&format!("at most 20 % more than {first_bytes} bytes"), || {
