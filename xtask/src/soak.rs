@@ -187,6 +187,7 @@ Names (default: all):
               versions, beside busy ones. Prints their memory
   storms      1 round of examples/retry-storm, without and with policies (about a minute)
   labs        1 round of all labs in a browser, with few participants and in full size
+  lessons     3 rounds of random steps of the tour and all labs, and the memory afterwards
   tutorial    1 round of docs/tutorial.md (needs node, npm, python3 and curl)
 
 Examples:
