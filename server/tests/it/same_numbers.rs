@@ -282,5 +282,5 @@ fn check_failures(home: &Home, calls: u64, failed: u64) {
         failed
     );
     let row = listed(home, &edge);
-    assert!(row.contains(&format!(" {calls} {failed} 0 ")), "{row}");
+    assert!(row.contains(&format!(" {calls} {failed} failed 0 ")), "{row}");
 }

@@ -119,7 +119,10 @@ fn discovery_and_setup_of_a_comparison_reach_no_handler_of_the_operator() {
     let (_, screen) = start_load(&home, arguments).wait_exit();
 
     let report = read_report(&home, &screen);
-    assert!(report["placements"][0]["requests"].as_u64() > Some(0), "{screen}");
+    assert!(
+        report["placements"]["together"]["requests"].as_u64() > Some(0),
+        "{screen}"
+    );
     assert_eq!(requests(), before);
     assert_eq!(home.api.fetch(&endpoints::EDGES).items, []);
 }
