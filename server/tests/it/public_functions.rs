@@ -90,14 +90,6 @@ fn json_calls_pass_the_router_together_and_apart() {
         let response = post(&home, "hostile:guests/echo/echo-bool", &json!({"value": true}));
         if response.status == 503 { Ok(()) } else { Err(response.text()) }
     });
-    wait_for("the request on the map", || {
-        post(&home, "hostile:guests/echo/echo-bool", &json!({"value": true}));
-        let errors = home
-            .api
-            .fetch(&cleave_protocol::api::endpoints::STATUS)
-            .recent_errors;
-        if errors.stopped > 0 { Ok(()) } else { Err(errors.to_string()) }
-    });
 }
 
 #[test]

@@ -251,8 +251,8 @@ impl Parser {
                 Some(Literal::Bool(name == "true"))
             }
             (ValueKind::Keywords(words), Token::Name(word) | Token::Text(word)) => {
-                let word = if word == "failed" { "error" } else { Mode::name_of(word) };
-                let known = words.iter().find(|known| **known == word);
+                let alias = if word == "failed" { "error" } else { Mode::name_of(word) };
+                let known = words.iter().find(|known| [word.as_str(), alias].contains(*known));
                 known.map(|known| Literal::Keyword(known))
             }
             (ValueKind::Text | ValueKind::Any, Token::Text(text) | Token::Name(text)) if !is_order => {

@@ -23,6 +23,7 @@ fn prints_queries_in_canonical_form() {
             "{ duration >= 1500ms && status = error }",
         ),
         ("{ status = failed }", "{ status = error }"),
+        ("{ outcome = failed }", "{ outcome = failed }"),
         ("{ status = unset }", "{ status != error }"),
         (
             "{ resource.service.version = 7 }",
