@@ -214,6 +214,7 @@ fn a_rejected_message_is_corrected_and_retried() {
         queues::retry(&mut page).await;
         queues::correct(&mut page).await;
         queues::delete_while_refused(&mut page, &home).await;
+        queues::purge_while_ticked(&mut page, &home).await;
         queues::move_between_tabs(&mut page).await;
         queues::align_charts_on_phone(&mut page).await;
         let complaints = page.take_console_errors().await;

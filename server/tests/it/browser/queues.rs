@@ -1,7 +1,8 @@
 //! Actions on the pages of queues: pausing, sending, reading errors, correcting and retrying messages.
 
 use cleave_chromium::Page;
-use cleave_protocol::api::queues::Queue;
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::queues::{MessageSelector, Queue};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -165,6 +166,38 @@ pub(super) async fn delete_while_refused(page: &mut Page, home: &Home) {
             if left == [later] { Ok(()) } else { Err(format!("{left:?}")) }
         });
     }
+}
+
+/// Ticked messages leave the list, whether this page deletes them or another client.
+pub(super) async fn purge_while_ticked(page: &mut Page, home: &Home) {
+    const IS_RENEWED: &str = "!document.querySelector(\"tr[data-message], [data-action='delete-selected']\")";
+    const TICK: &str = "tr[data-message] input[type='checkbox']";
+    let send = || {
+        let message = json!({"text": "later", "delay_ms": 3_600_000});
+        let _: Value = run_off_thread(|| home.api.send(send_request("orders", &message))).expect();
+    };
+
+    page.click(TICK).await;
+    page.wait_for("[data-action='delete-selected']").await;
+    page.click("[data-action='purge']").await;
+    page.wait_for("[data-action='purge-really']").await;
+    // It is spared, so the counters do not show that the ticked one is gone.
+    send();
+    let ticked = page
+        .attributes("tr[data-message]", "data-message")
+        .await
+        .remove(0);
+    page.click("[data-action='purge-really']").await;
+    let is_gone =
+        format!("!document.querySelector(\"tr[data-message='{ticked}'], [data-action='delete-selected']\")");
+    page.wait_until("the list without the purged message", &is_gone)
+        .await;
+
+    page.click(TICK).await;
+    page.wait_for("[data-action='delete-selected']").await;
+    let delete = Req::to(&endpoints::DELETE_MESSAGES.at("orders")).json(&json!(MessageSelector::all()));
+    let _: Value = run_off_thread(|| home.api.send(delete)).expect();
+    page.wait_until("the empty list", IS_RENEWED).await;
 }
 
 /// Each key selects a tab and takes the focus there. Only the selected tab is a stop of the Tab key.

@@ -2,6 +2,7 @@
 //!
 //! The address has the search for messages. Their list does not change while the user works with it.
 
+pub mod changes;
 mod charts;
 mod control;
 mod messages;
@@ -15,6 +16,7 @@ use cleave_protocol::QueueName;
 use cleave_protocol::api::queues::{DeliveryFailure, Engine, Queue};
 use leptos::prelude::*;
 
+use self::changes::Changes;
 use self::control::Panel;
 use super::queues::{expected_wait, failures, find, obstacle, oldest};
 use crate::app::components::{async_state, badges, prose};
@@ -29,17 +31,18 @@ pub fn page(name: QueueName) -> AnyView {
     let queue = find(live, name.clone());
     let is_known = Memo::new(move |_| queue.is_some());
     let panel: RwSignal<Option<Panel>> = RwSignal::new(None);
+    let changes = Changes::new();
     let title = name.to_string();
     let name = StoredValue::new(name);
     let actions = move || {
         is_known
             .get()
-            .then(|| control::buttons(name.get_value(), queue, panel))
+            .then(|| control::buttons(name.get_value(), queue, panel, changes))
     };
     let data = move || {
         (move || {
             if is_known.get() {
-                body(live, name.get_value(), queue, panel)
+                body(live, name.get_value(), queue, panel, changes)
             } else {
                 missing()
             }
@@ -106,12 +109,18 @@ fn missing() -> AnyView {
     )
 }
 
-fn body(live: Live, name: QueueName, queue: Memo<Option<Queue>>, panel: RwSignal<Option<Panel>>) -> AnyView {
+fn body(
+    live: Live,
+    name: QueueName,
+    queue: Memo<Option<Queue>>,
+    panel: RwSignal<Option<Panel>>,
+    changes: Changes,
+) -> AnyView {
     view! {
-        {control::panel(name.clone(), panel)}
+        {control::panel(name.clone(), panel, changes)}
         {facts(queue)}
         {charts::card(&name)}
-        {messages::card(live, name, queue)}
+        {messages::card(live, name, queue, changes)}
     }
     .into_any()
 }

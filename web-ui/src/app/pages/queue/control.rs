@@ -7,9 +7,11 @@ use cleave_protocol::api::endpoints;
 use cleave_protocol::api::queues::{MessageSelector, Paused, Queue};
 use leptos::prelude::*;
 
+use super::changes::Changes;
 use super::send::{self, Target};
 use super::{replay, selection};
-use crate::app::components::{confirm, prose};
+use crate::app::components::confirm::{self, Question};
+use crate::app::components::prose;
 use crate::app::live::live;
 use crate::app::optional::OptionalSignal;
 use crate::app::{api, focus};
@@ -22,7 +24,12 @@ pub enum Panel {
     Replay,
 }
 
-pub fn buttons(name: QueueName, queue: Memo<Option<Queue>>, panel: RwSignal<Option<Panel>>) -> AnyView {
+pub fn buttons(
+    name: QueueName,
+    queue: Memo<Option<Queue>>,
+    panel: RwSignal<Option<Panel>>,
+    changes: Changes,
+) -> AnyView {
     let is = move |test: fn(&Queue) -> bool| Memo::new(move |_| queue.is_some_and(test));
     let is_paused = is(|queue| queue.paused);
     let is_subscribed = is(|queue| queue.topic.is_some());
@@ -32,7 +39,7 @@ pub fn buttons(name: QueueName, queue: Memo<Option<Queue>>, panel: RwSignal<Opti
             {move || takes_messages.get().then(|| toggle(panel, Panel::Send, "Send message", "open-send"))}
             {move || is_subscribed.get().then(|| toggle(panel, Panel::Replay, "Replay", "open-replay"))}
             {pause(&name, is_paused)}
-            {purge(&name)}
+            {purge(&name, changes)}
         </div>
     }
     .into_any()
@@ -55,12 +62,15 @@ fn toggle(panel: RwSignal<Option<Panel>>, own: Panel, label: &'static str, actio
 }
 
 /// Returns the open form.
-pub fn panel(name: QueueName, panel: RwSignal<Option<Panel>>) -> AnyView {
+pub fn panel(name: QueueName, panel: RwSignal<Option<Panel>>, changes: Changes) -> AnyView {
     let name = StoredValue::new(name);
     let form = move || {
         let (title, form) = match panel.get()? {
-            Panel::Send => ("Send a message", send::form(Target::Queue(name.get_value()))),
-            Panel::Replay => ("Receive messages again", replay::form(&name.get_value())),
+            Panel::Send => (
+                "Send a message",
+                send::form(Target::Queue(name.get_value()), changes),
+            ),
+            Panel::Replay => ("Receive messages again", replay::form(&name.get_value(), changes)),
         };
         Some(view! {
             <section class="card queue-panel" aria-label=title data-panel="">
@@ -95,8 +105,7 @@ fn pause(name: &QueueName, is_paused: Memo<bool>) -> AnyView {
 }
 
 /// Returns the button that deletes all messages, also those that are being processed.
-fn purge(name: &QueueName) -> AnyView {
-    let live = live();
+fn purge(name: &QueueName, changes: Changes) -> AnyView {
     let delete = endpoints::DELETE_MESSAGES.at(name);
     let name = name.clone();
     let warning = |count| {
@@ -104,16 +113,14 @@ fn purge(name: &QueueName) -> AnyView {
         format!("Deletes {messages} in every state. This cannot be undone.")
     };
 
-    let prepare = move |question| {
-        selection::ask_about(
-            question,
-            &name,
-            MessageSelector::all(),
-            "The queue is empty.",
-            warning,
-        );
+    let prepare = move |question: Question<MessageSelector>| {
+        let on_none = move || {
+            question.fail("The queue is empty.".to_owned());
+            changes.announce();
+        };
+        selection::ask_about(question, &name, MessageSelector::all(), on_none, warning);
     };
     confirm::button_about("Purge", "purge", prepare, move |counted, error| {
-        api::submit(delete.clone(), counted, error, move |_| live.fetch_queues());
+        api::submit(delete.clone(), counted, error, move |_| changes.announce());
     })
 }

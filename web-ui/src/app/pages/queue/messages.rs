@@ -1,7 +1,8 @@
 //! Messages of a queue: tabs by state, search, live list and older pages.
 //!
 //! The newest page is fetched again when a message changes its state. The list stays as it is while the user points at
-//! it, has selected messages, reads older pages or has paused it.
+//! it, has selected messages, reads older pages or has paused it. An action of the page ends that, and so do counters
+//! which show that all its messages are gone.
 
 use std::collections::BTreeSet;
 
@@ -12,6 +13,7 @@ use cleave_protocol::api::{Page, endpoints};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
+use super::changes::Changes;
 use super::{counters, row, search, selection};
 use crate::app::address::Address;
 use crate::app::api;
@@ -30,6 +32,7 @@ use crate::route::Route;
 pub struct MessagesState {
     pub name: StoredValue<QueueName>,
     pub live: Live,
+    pub changes: Changes,
     pub address: Address<MessageSearch>,
     /// Search in the address. It always has a state.
     pub search: Memo<MessageSearch>,
@@ -54,8 +57,8 @@ pub struct MessagesState {
     hold: Hold,
 }
 
-pub fn card(live: Live, name: QueueName, queue: Memo<Option<Queue>>) -> AnyView {
-    let messages = MessagesState::new(live, name, queue);
+pub fn card(live: Live, name: QueueName, queue: Memo<Option<Queue>>, changes: Changes) -> AnyView {
+    let messages = MessagesState::new(live, name, queue, changes);
     messages.follow(queue);
     let list = async_state::list(
         messages.list,
@@ -206,8 +209,17 @@ fn ids(list: &FetchState<Vec<Message>>) -> BTreeSet<i64> {
     list.items().iter().map(|message| message.id).collect()
 }
 
+/// Returns true if no message that was listed in this state is left. Those that only move on may still be read.
+fn are_gone(queue: &Queue, listed: MessageState) -> bool {
+    let is_empty = |state| count_in_state(queue, state) == 0;
+    match listed {
+        MessageState::Done | MessageState::Dead => is_empty(listed),
+        MessageState::Ready | MessageState::Leased => STATES.into_iter().all(|(state, _)| is_empty(state)),
+    }
+}
+
 impl MessagesState {
-    fn new(live: Live, name: QueueName, queue: Memo<Option<Queue>>) -> Self {
+    fn new(live: Live, name: QueueName, queue: Memo<Option<Queue>>, changes: Changes) -> Self {
         // Dead messages need attention. Later changes do not switch the tab.
         let has_dead = queue.with_untracked(|queue| queue.as_ref().is_some_and(|queue| queue.dead > 0));
         let initial = if has_dead { MessageState::Dead } else { MessageState::Ready };
@@ -232,6 +244,7 @@ impl MessagesState {
         Self {
             name: StoredValue::new(name),
             live,
+            changes,
             address,
             search: address.state,
             list,
@@ -258,9 +271,17 @@ impl MessagesState {
             self.list.set(FetchState::Loading);
             self.next.set(None);
             self.notice.set(None);
-            self.resume();
-            self.fetch();
+            self.renew();
         });
+        self.changes.listen(move || self.renew());
+
+        let are_gone = Memo::new(move |_| queue.is_some_and(|queue| are_gone(queue, self.state())));
+        Effect::new(move |_| {
+            if are_gone.get() && self.is_still.get_untracked() && !self.list.with_untracked(ids).is_empty() {
+                untrack(|| self.renew());
+            }
+        });
+
         Effect::new(move |previous: Option<()>| {
             follow(counters);
             self.live.reconnects.track();
@@ -285,11 +306,12 @@ impl MessagesState {
         self.is_paused.set(true);
     }
 
-    /// Makes the list live, without a selection and older pages.
-    pub fn resume(self) {
+    /// Makes the list live, without a selection and older pages, and fetches it.
+    pub fn renew(self) {
         self.is_paused.set(false);
         self.has_older_pages.set(false);
         self.selected.update(BTreeSet::clear);
+        self.fetch();
     }
 
     /// Returns a selection of all messages that match the search.

@@ -5,10 +5,10 @@ use cleave_protocol::api::endpoints;
 use cleave_protocol::api::queues::{MessageCount, ReplayRequest};
 use leptos::prelude::*;
 
+use super::changes::Changes;
 use crate::app::api;
 use crate::app::components::confirm::{self, Proposal};
 use crate::app::components::period_fields;
-use crate::app::live::live;
 use crate::{format, queues};
 
 /// Starting points with their labels. The last two need a value.
@@ -19,8 +19,7 @@ const STARTS: [(&str, &str); 4] = [
     ("time", "Messages from a time on"),
 ];
 
-pub fn form(name: &QueueName) -> AnyView {
-    let live = live();
+pub fn form(name: &QueueName, changes: Changes) -> AnyView {
     let start = RwSignal::new("earliest".to_owned());
     let value = RwSignal::new(String::new());
     let replayed = RwSignal::new(None::<u64>);
@@ -41,7 +40,7 @@ pub fn form(name: &QueueName) -> AnyView {
             propose,
             move |count: MessageCount| {
                 let _ = replayed.try_set(Some(count.messages));
-                live.fetch_queues();
+                changes.announce();
             },
         )
     };

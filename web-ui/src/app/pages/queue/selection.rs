@@ -68,8 +68,7 @@ pub fn bar(messages: MessagesState) -> AnyView {
 fn live_button(messages: MessagesState) -> AnyView {
     badges::live_button("btn small", messages.is_stopped.into(), move || {
         if messages.is_stopped.get_untracked() {
-            messages.resume();
-            messages.fetch();
+            messages.renew();
         } else {
             messages.pause()
         }
@@ -104,18 +103,18 @@ fn delete_button(messages: MessagesState, scope: Scope) -> AnyView {
     messages.button(label, action, warning, MessagesState::delete)
 }
 
-/// Counts the selected messages, and asks about exactly these. `none` is the error if there are no such messages.
+/// Counts the selected messages, and asks about exactly these. Calls `on_none` instead if there are none.
 pub fn ask_about(
     question: Question<MessageSelector>,
     queue: &QueueName,
     selection: MessageSelector,
-    none: &'static str,
+    on_none: impl FnOnce() + 'static,
     warning: fn(u64) -> String,
 ) {
     let path = endpoints::SELECT_MESSAGES.at(queue);
     spawn_local(async move {
         match api::send(&path, &selection).await {
-            Ok(counted) if counted.messages == 0 => question.fail(none.to_owned()),
+            Ok(counted) if counted.messages == 0 => on_none(),
             Ok(counted) => question.ask(warning(counted.messages), counted.selector()),
             Err(problem) => question.fail(problem.detail),
         }
@@ -136,7 +135,7 @@ impl MessagesState {
                 question,
                 &self.name.get_value(),
                 self.selection(),
-                "No such message is left.",
+                move || self.report(Ok("No such message is left.".to_owned())),
                 warning,
             );
         };
@@ -170,10 +169,7 @@ impl MessagesState {
     fn report(self, result: Result<String, Problem>) {
         let notice = result.unwrap_or_else(api::problem_text);
         // The page may have been closed.
-        if self.notice.try_set(Some(notice)).is_none() {
-            self.resume();
-            self.fetch();
-            self.live.fetch_queues();
-        }
+        let _ = self.notice.try_set(Some(notice));
+        self.changes.announce();
     }
 }

@@ -6,9 +6,9 @@ use cleave_protocol::api::queues::Sent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
+use super::changes::Changes;
 use crate::app::api;
 use crate::app::components::text_field::{FormError, error_of, text_field};
-use crate::app::live::live;
 use crate::message_form::{SendForm, refusal};
 use crate::route::Route;
 
@@ -23,6 +23,7 @@ pub enum Target {
 #[derive(Clone, Copy)]
 struct FormState {
     target: StoredValue<Target>,
+    changes: Changes,
     form: RwSignal<SendForm>,
     error: FormError,
     /// The last message.
@@ -30,9 +31,10 @@ struct FormState {
     is_sending: RwSignal<bool>,
 }
 
-pub fn form(target: Target) -> AnyView {
+pub fn form(target: Target, changes: Changes) -> AnyView {
     let state = FormState {
         target: StoredValue::new(target),
+        changes,
         form: RwSignal::new(SendForm::default()),
         error: RwSignal::new(None),
         sent: RwSignal::new(None),
@@ -84,18 +86,18 @@ impl FormState {
         self.error.set(None);
         self.sent.set(None);
         self.is_sending.set(true);
-        let live = live();
         spawn_local(async move {
             let response = api::send(&path, &request).await;
+            if response.is_ok() {
+                self.changes.announce();
+            }
+
             // The form may have been closed.
             if self.is_sending.try_set(false).is_some() {
                 return;
             }
             match response {
-                Ok(sent) => {
-                    self.sent.set(Some(sent));
-                    live.fetch_queues();
-                }
+                Ok(sent) => self.sent.set(Some(sent)),
                 Err(problem) => self
                     .error
                     .set(Some(refusal(&problem.detail, problem.pointer.as_deref()))),

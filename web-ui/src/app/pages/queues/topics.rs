@@ -13,6 +13,7 @@ use crate::app::components::table::{self, Column};
 use crate::app::lesson::Lesson;
 use crate::app::live::{FetchState, fetch_items_into, fetch_repeatedly};
 use crate::app::optional::{ListSignal, OptionalSignal};
+use crate::app::pages::queue::changes::Changes;
 use crate::app::pages::queue::send::{self, Target};
 use crate::app::shell;
 use crate::format;
@@ -107,7 +108,7 @@ fn row(topics: Topics, name: QueueName) -> AnyView {
     let target = StoredValue::new(name.clone());
     let form = move || {
         is_open.get().then(|| {
-            let form = send::form(Target::Topic(target.get_value()));
+            let form = send::form(Target::Topic(target.get_value()), Changes::new());
             view! { <tr class="topic-form"><td colspan="6">{form}</td></tr> }
         })
     };
