@@ -67,7 +67,8 @@ impl Subject {
             |name: &HandlerName| trace.handlers.contains(name) || name.is_external() || name.is_reserved();
         match self {
             Self::Handler(name) => has(name) || trace.errors > 0,
-            Self::Edge(caller, callee) => has(caller) && (has(callee) || trace.errors > 0),
+            // The callee of a queued call has a trace of its own.
+            Self::Edge(caller, _) => has(caller),
         }
     }
 
@@ -211,9 +212,8 @@ mod tests {
         );
     }
 
-    #[test]
-    fn typical_traces_are_different_ones() {
-        let trace = |id: u128, duration_ns, errors| TraceSummary {
+    fn trace(id: u128, duration_ns: u64, errors: u32) -> TraceSummary {
+        TraceSummary {
             trace_id: TraceId(id),
             name: "GET /".to_owned(),
             handler: name("frontend"),
@@ -230,7 +230,21 @@ mod tests {
             error: None,
             http_status: Some(if errors > 0 { 502 } else { 200 }),
             missing: 0,
+        }
+    }
+
+    #[test]
+    fn trace_without_the_callee_may_have_a_queued_call() {
+        let order = TraceSummary {
+            handlers: vec![name("frontend"), name("checkout")],
+            ..trace(1, 5, 0)
         };
+        assert!(Subject::Edge(name("checkout"), name("email")).may_be_in(&order));
+        assert!(!Subject::Edge(name("cart"), name("email")).may_be_in(&order));
+    }
+
+    #[test]
+    fn typical_traces_are_different_ones() {
         let traces = [trace(1, 5, 0), trace(2, 90, 1), trace(3, 7, 0), trace(4, 1, 1)];
         let found: Vec<(&str, u128)> = typical_traces(&traces)
             .into_iter()
