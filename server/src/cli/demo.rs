@@ -104,6 +104,14 @@ fn started_text(args: &DemoArgs, started: &StartupSummary) -> String {
         let names = list(&started.modified_handlers);
         text.push_str(&format!("Not updated, because you changed them: {names}.\n"));
     }
+    if let (Some(first), Some(data)) = (started.deleted_handlers.first(), &started.data) {
+        text.push_str(&format!(
+            "Not started, because you deleted them: {}. To get one back, run `cleave demo --export DIR`, and copy \
+             its file, such as DIR/data/handlers/{first}.wasm, to {}.\n",
+            list(&started.deleted_handlers),
+            quoted(&data.join("handlers"))
+        ));
+    }
     text.push_str(&if args.labs {
         labs_text(&cleave, &server)
     } else {
@@ -183,6 +191,7 @@ mod tests {
             ui_url: SocketAddr::from(([127, 0, 0, 1], cleave)),
             replaced_ports: Vec::new(),
             modified_handlers: Vec::new(),
+            deleted_handlers: Vec::new(),
             data: None,
         }
     }

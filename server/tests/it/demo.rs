@@ -300,8 +300,20 @@ fn demo_keeps_a_given_directory() {
     let changed = changed_component("catalog");
     let file = workspace.work().join("my shop/handlers/catalog.wasm");
     std::fs::write(&file, &changed).unwrap();
+    let deleted = file.with_file_name("email.wasm");
+    std::fs::remove_file(&deleted).unwrap();
     let shop = workspace.open(&arguments);
     let output = shop.running.output();
+    assert!(
+        output.contains("Not started, because you deleted them: email.") && !deleted.exists(),
+        "{output}"
+    );
+    workspace.run(&["demo", "--export", "original"]).ok();
+    std::fs::copy(
+        workspace.work().join("original/data/handlers/email.wasm"),
+        &deleted,
+    )
+    .unwrap();
     assert!(
         output.contains("Not updated, because you changed them: catalog."),
         "{output}"

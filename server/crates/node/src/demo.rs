@@ -1,7 +1,8 @@
 //! The demo: a home node with the shop's handlers and configuration, both embedded in the binary.
 //!
 //! Invariants: a temporary data directory is deleted at exit, or by the next demo if the process was killed. In a
-//! directory of the user, files that the user changed are never overwritten.
+//! directory of the user, files that the user changed are never overwritten, and deleted handlers of the shop stay
+//! deleted.
 //!
 //! Not here: arguments and output (`cli::demo`), and the node itself (`home`).
 
@@ -47,6 +48,8 @@ pub struct StartupSummary {
     pub replaced_ports: Vec<(u16, u16)>,
     /// Handlers and other files that were not updated, because the user changed them.
     pub modified_handlers: Vec<String>,
+    /// Handlers of the shop that were not installed, because the user deleted them.
+    pub deleted_handlers: Vec<String>,
     /// Data directory, if it is not temporary.
     pub data: Option<PathBuf>,
 }
@@ -87,10 +90,12 @@ pub async fn run(
     let (ui, ui_replaced) = listen_near(args.node.ui, config.ui.listen, "--ui").await?;
     let (ingress, ingress_replaced) =
         listen_near(args.node.ingress, config.ingress.listen, "--ingress").await?;
+    let mut deleted_handlers = Vec::new();
     if args.labs {
         // The user asks for all of them now.
         record_leased_labs(&path, &BTreeSet::new())?;
     } else {
+        deleted_handlers = files::extract_deleted(&path, &mut content.handlers);
         content.handlers.extend(labs::deployed(&path));
     }
     modified.extend(install(&path, &content.handlers)?);
@@ -121,6 +126,7 @@ pub async fn run(
         ui_url: home.addresses.ui,
         replaced_ports: ingress_replaced.into_iter().chain(ui_replaced).collect(),
         modified_handlers: modified,
+        deleted_handlers,
         data: args.data.clone(),
     });
     if !args.no_open && browser::has_display() {

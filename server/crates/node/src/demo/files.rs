@@ -46,6 +46,21 @@ pub struct Exported {
     pub composed: Option<PathBuf>,
 }
 
+/// Removes those handlers from the list that a demo has installed and the user has deleted since. Returns their names.
+///
+/// Only the start of the shop does so. Whoever starts a lab asks for its participants, also after their removal.
+pub(super) fn extract_deleted(data: &Path, handlers: &mut Vec<Component>) -> Vec<String> {
+    let installed = CHECKSUMS.read(data).unwrap_or_default();
+    let is_missing = |file: &str| {
+        let metadata = fs::symlink_metadata(data.join("handlers").join(file));
+        metadata.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    };
+    let deleted = handlers.extract_if(.., |(file, _)| installed.contains_key(file) && is_missing(file));
+    deleted
+        .map(|(file, _)| file.trim_end_matches(".wasm").to_owned())
+        .collect()
+}
+
 /// Installs the handlers of a demo into a data directory. Returns the names of those that were skipped, because the user
 /// changed them.
 pub(crate) fn install(data: &Path, handlers: &[Component]) -> anyhow::Result<Vec<String>> {
