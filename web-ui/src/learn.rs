@@ -108,7 +108,7 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
         ],
         action: "Send to a bad address",
         hint: "The order went through all the same. The dead message keeps its arguments and its last error, and can \
-         be retried.",
+         be retried. It is deleted when you leave the tour.",
         required_handlers: CHECKOUT_HANDLERS,
     },
     TutorialStep {

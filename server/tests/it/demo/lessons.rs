@@ -5,6 +5,7 @@ mod random_steps;
 use std::collections::BTreeSet;
 use std::fs;
 
+use cleave_protocol::TraceId;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::experiments::{Experiment, Side};
 use cleave_protocol::api::lessons::{EXPIRES_IN_MS_MAX, Lesson};
@@ -181,6 +182,26 @@ fn pause_of_the_tour_holds_messages_until_it_expires(shop: &Shop, tab: Tab<'_>) 
     assert!(!tab.renew().has_changes);
 }
 
+fn tour_deletes_only_its_own_message(shop: &Shop, tab: Tab<'_>) {
+    let own = |trace_id: TraceId| json!({"own-message": {"queue": EMAIL_QUEUE, "trace_id": trace_id}});
+    let set_paused = |paused: bool| {
+        let request = Req::to(&endpoints::PAUSE_QUEUE.at(EMAIL_QUEUE));
+        accept(tab.api, request, &json!({"paused": paused}));
+    };
+    set_paused(true);
+    let [before, of_tour, after] = [(); 3].map(|()| shop.buy(1).summary.trace_id);
+
+    tab.try_change(&own(TraceId(1))).problem(404);
+    assert!(tab.change(&own(of_tour)).has_changes);
+    tab.leave();
+
+    let waiting = endpoints::MESSAGES.at(EMAIL_QUEUE).with("state", "ready");
+    let left = tab.api.fetch(&waiting).items.into_iter();
+    let senders = Vec::from_iter(left.filter_map(|message| Some(message.trace?.trace_id)));
+    assert_eq!(senders, [after, before]);
+    set_paused(false);
+}
+
 fn lab_ends_only_its_own_faults(tab: Tab<'_>) {
     let of_user = json!({"items": [delay("cart", 1), delay("payment-1", 1)]});
     accept(tab.api, Req::to(&endpoints::SET_FAULTS), &of_user);
@@ -231,6 +252,7 @@ fn lessons_leave_alone_what_is_not_theirs_and_end_with_the_node() {
     let tab = Tab { api, id: "tab" };
     tour_kills_only_its_own_process(tab);
     pause_of_the_tour_holds_messages_until_it_expires(&shop, tab);
+    tour_deletes_only_its_own_message(&shop, tab);
     tab.start_lab("two-phase-commit");
     lab_ends_only_its_own_faults(tab);
 

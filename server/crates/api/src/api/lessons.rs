@@ -41,7 +41,8 @@ pub(super) async fn change(
         LessonChange::Place(_)
         | LessonChange::Kill(_)
         | LessonChange::Queue(_)
-        | LessonChange::EndFaults(_) => {}
+        | LessonChange::EndFaults(_)
+        | LessonChange::OwnMessage { .. } => {}
     }
     app.lessons.change(id, change).await.map(Json)
 }

@@ -7,6 +7,7 @@
 //! apart from the operator's, and only in memory. The participants of labs are files, see `labs`.
 
 mod labs;
+mod messages;
 mod task;
 
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ use tokio::time::Instant;
 
 pub(super) use self::labs::LeasedLabs;
 pub(crate) use self::labs::{LEASED_LABS, record_leased_labs};
+use self::messages::OwnedMessages;
 use self::task::{LessonTask, Request, Work};
 use super::Home;
 
@@ -44,6 +46,7 @@ pub(super) struct Lessons {
 /// The handle to the task of a lesson.
 struct Lease {
     number: LessonNumber,
+    messages: OwnedMessages,
     /// It is closed when the changes of the lesson have ended.
     expiry: watch::Sender<Instant>,
     /// It is closed when the lease has ended.
@@ -64,7 +67,8 @@ impl Lessons {
         let number = LessonNumber(self.begun.fetch_add(1, Ordering::Relaxed));
         let (expiry, expires) = watch::channel(expiry);
         let (requests, received) = mpsc::channel(1);
-        let task = LessonTask::new(&self.home, &self.experiments, number);
+        let messages = OwnedMessages::default();
+        let task = LessonTask::new(&self.home, &self.experiments, number, messages.clone());
 
         let tasks = self.home.listener_tasks.for_api();
         tasks.spawn(
@@ -75,6 +79,7 @@ impl Lessons {
         );
         Lease {
             number,
+            messages,
             expiry,
             requests,
         }
@@ -109,7 +114,7 @@ impl LessonApi for Lessons {
 
         let lease = leases.entry(id).or_insert_with(|| self.begin(expiry));
         lease.expiry.send_replace(expiry);
-        Ok(self.home.lesson(lease.number))
+        Ok(self.home.lesson(lease.number, &lease.messages))
     }
 
     fn change(&self, id: String, change: LessonChange) -> BoxFuture<'_, Result<Lesson, ApiError>> {
@@ -137,13 +142,14 @@ impl LessonApi for Lessons {
 
 impl Home {
     /// Returns what a lesson holds. That excludes what the operator has replaced.
-    fn lesson(&self, number: LessonNumber) -> Lesson {
+    fn lesson(&self, number: LessonNumber, messages: &OwnedMessages) -> Lesson {
         Lesson {
             has_changes: self.placement.is_leased(number)
                 || self.handlers.has_leased_edge(number)
                 || self.stores.queues.has_leased_pause(number)
                 || self.nodes.faults().has_leased(number)
-                || !self.leased_labs.of(number).is_empty(),
+                || !self.leased_labs.of(number).is_empty()
+                || !messages.is_empty(),
         }
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::faults::HandlerFault;
 use super::placement::Placement;
-use crate::{EdgePattern, HandlerName, QueueName};
+use crate::{EdgePattern, HandlerName, QueueName, TraceId};
 
 /// Longest time for which a lease is renewed, in ms. A browser can freeze a hidden tab, which then renews nothing.
 pub const EXPIRES_IN_MS_MAX: u64 = 30 * 60_000;
@@ -56,6 +56,8 @@ pub enum LessonChange {
     Inject(Vec<HandlerFault>),
     /// Ends the lesson's faults of these handlers.
     EndFaults(Vec<HandlerName>),
+    /// Takes over the message that a trace has just sent to a queue. It is deleted when the lesson ends.
+    OwnMessage { queue: QueueName, trace_id: TraceId },
 }
 
 /// Parameters of `PUT labs/{name}`.

@@ -15,7 +15,7 @@ use cleave_protocol::{CallerStages, HandlerName, Span, TraceId, Transport};
 use leptos::task::spawn_local;
 use serde_json::json;
 
-use super::changes::{change_placement, pause_emails, queue_emails};
+use super::changes::{change_placement, own_email, pause_emails, queue_emails};
 use super::result::StepResult;
 use super::{load_spike, overhead, protocols, shop};
 use crate::app::api::{self, problem_text};
@@ -293,6 +293,7 @@ async fn retry_dead_message(report: OnProgress<'_>) -> Result<StepResult, String
     let product = shop::first_product().await?;
     // The checkout accepts this address, but no email can be sent to it.
     let reply = shop::buy(&product, 0, "wren@nowhere").await?;
+    own_email(reply.trace_id).await?;
     let path = endpoints::MESSAGES.at(EMAIL_QUEUE).with("limit", 20);
     let ours = |message: &Message| message.trace.is_some_and(|link| link.trace_id == reply.trace_id);
     let dead_message = poll_until(

@@ -1,8 +1,8 @@
 //! What the steps change: the placement, and the queue in front of the email handler. All of it ends with the tour's lease.
 
-use cleave_protocol::QueueName;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::lessons::LessonChange;
+use cleave_protocol::{QueueName, TraceId};
 use serde_json::Value;
 
 use super::actions::{EMAIL_EDGE, EMAIL_QUEUE, OnProgress, get};
@@ -42,6 +42,14 @@ pub async fn queue_emails(report: OnProgress<'_>) -> Result<(), String> {
         ));
     }
     Ok(())
+}
+
+/// Makes the email of an order end with the tour.
+pub async fn own_email(trace_id: TraceId) -> Result<(), String> {
+    let queue = QueueName::parse(EMAIL_QUEUE).map_err(|error| error.to_string())?;
+    Lesson::Tour
+        .change(LessonChange::OwnMessage { queue, trace_id })
+        .await
 }
 
 /// Lets the tour's pause of the emails end after some time from now.

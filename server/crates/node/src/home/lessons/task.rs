@@ -13,6 +13,7 @@ use cleave_protocol::{HandlerName, QueueName};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
+use super::messages::OwnedMessages;
 use crate::home::Home;
 
 /// Longest time for which the end of a lesson waits for the operator's placement. It is applied afterwards, too.
@@ -32,16 +33,23 @@ pub(super) struct LessonTask {
     home: Arc<Home>,
     experiments: Arc<Experiments>,
     number: LessonNumber,
+    messages: OwnedMessages,
     /// The end of each pause.
     pauses: BTreeMap<QueueName, Instant>,
 }
 
 impl LessonTask {
-    pub(super) fn new(home: &Arc<Home>, experiments: &Arc<Experiments>, number: LessonNumber) -> Self {
+    pub(super) fn new(
+        home: &Arc<Home>,
+        experiments: &Arc<Experiments>,
+        number: LessonNumber,
+        messages: OwnedMessages,
+    ) -> Self {
         Self {
             home: Arc::clone(home),
             experiments: Arc::clone(experiments),
             number,
+            messages,
             pauses: BTreeMap::new(),
         }
     }
@@ -68,7 +76,7 @@ impl LessonTask {
                 Some(Request { work, reply }) = requests.recv() => {
                     let outcome = self.perform(work).await;
                     // Fails only if the client is gone.
-                    let _ = reply.send(outcome.map(|()| self.home.lesson(self.number)));
+                    let _ = reply.send(outcome.map(|()| self.home.lesson(self.number, &self.messages)));
                 }
             }
         }
@@ -100,6 +108,7 @@ impl LessonTask {
                     .end_leased_faults(number, |fault| handlers.contains(&fault.handler));
                 ending.await;
             }
+            LessonChange::OwnMessage { queue, trace_id } => self.messages.add(home, queue, trace_id).await?,
         }
         Ok(())
     }
@@ -139,17 +148,23 @@ impl LessonTask {
     }
 
     async fn end(mut self) {
-        if self.home.lesson(self.number).has_changes {
+        if self.home.lesson(self.number, &self.messages).has_changes {
             self.experiments
                 .note_change("the changes of the tour or a lab ended");
         }
         self.end_pauses(|_| true);
 
-        let Self { home, number, .. } = self;
+        let Self {
+            home,
+            number,
+            messages,
+            ..
+        } = self;
         home.handlers.end_leased_edges(number);
         let requested = home.placement.end_lease(number);
         home.nodes.end_leased_faults(number, |_| true).await;
         home.remove_participants(Some(number)).await;
+        messages.delete(&home).await;
 
         if let Some(requested) = requested {
             let mut changes = home.placement.changes();
