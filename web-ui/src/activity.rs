@@ -5,7 +5,7 @@ use std::fmt;
 
 use cleave_protocol::api::history::{EdgeHistory, History};
 use cleave_protocol::api::traces::{TraceQuery, TraceSummary};
-use cleave_protocol::{HandlerName, Transport};
+use cleave_protocol::{HandlerName, Outcome, Transport};
 
 /// Handler, external callee or edge.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -156,6 +156,15 @@ pub fn response_codes(traces: &[TraceSummary]) -> Vec<(u16, u64)> {
     counts.into_iter().collect()
 }
 
+/// Returns the word before one of the [`typical_traces`]. The one with an error is named as on its own page.
+pub fn example_label(reason: &'static str, outcome: Outcome) -> &'static str {
+    match (reason, outcome) {
+        ("failed", Outcome::Succeeded) => "with an error",
+        ("failed", outcome) => outcome.label(),
+        _ => reason,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use cleave_protocol::{InterfaceName, TraceId, Transport};
@@ -164,6 +173,12 @@ mod tests {
 
     fn name(text: &str) -> HandlerName {
         HandlerName::parse(text).unwrap()
+    }
+
+    #[test]
+    fn example_with_an_error_has_the_outcome_of_its_trace() {
+        assert_eq!(example_label("failed", Outcome::Dead), "dead");
+        assert_eq!(example_label("slowest", Outcome::Dead), "slowest");
     }
 
     #[test]

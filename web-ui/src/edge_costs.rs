@@ -9,7 +9,7 @@ use cleave_protocol::{CallerStages, ErrorCounts, HandlerName, Outcome, Transport
 
 use crate::format;
 use crate::period::Period;
-use crate::steps::{StepKind, steps};
+use crate::steps::{CallStep, StepKind, serving_name, steps};
 
 /// Sort column. Numbers are sorted in descending order, names in ascending order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -171,6 +171,15 @@ pub fn external_calls(sample: &CostSample) -> String {
     format!("{:.1} per request, {share} of its time", sample.calls_per_request)
 }
 
+/// Returns the steps of the calls of an edge, with the titles that they have in a trace.
+pub fn steps_of(edge: &EdgeCost, stages: &CallerStages) -> Vec<CallStep> {
+    steps(
+        stages,
+        0,
+        serving_name(edge.callee.as_str(), Some(edge.transport)),
+    )
+}
+
 /// Segment of a stacked bar.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct StackSegment {
@@ -270,24 +279,36 @@ pub fn errors(edge: &EdgeCost) -> ErrorCounts {
     }
 }
 
+/// Returns these errors by outcome. For deliveries, they include returned errors, because those fail the attempt.
+pub fn outcomes(edge: &EdgeCost) -> impl Iterator<Item = (Outcome, u64)> {
+    let returned = match edge.period_failures {
+        None => edge.returned_errors,
+        Some(_) => edge.period_returned_errors.map_or(0, |found| found.traces.into()),
+    };
+    let returned = (edge.is_delivery() && returned > 0).then_some((Outcome::ReturnedError, returned));
+    errors(edge).present().chain(returned)
+}
+
 /// Describes these errors, if there are any.
 pub fn failures(edge: &EdgeCost) -> Option<String> {
-    let errors = Some(errors(edge)).filter(|errors| !errors.is_empty())?;
-    let Some(FailedTraces { is_cut, .. }) = edge.period_failures else {
-        return Some(errors.to_string());
-    };
-
-    let parts = errors
-        .present()
-        .map(|(outcome, traces)| traces_with(outcome, traces, is_cut));
-    Some(Vec::from_iter(parts).join(", "))
+    let mut searches = edge.period_failures.iter().chain(&edge.period_returned_errors);
+    let is_cut = searches.any(|found| found.is_cut);
+    let parts = Vec::from_iter(outcomes(edge).map(|(outcome, count)| match edge.period_failures {
+        None => format!("{} {}", format::count(count), outcome.label()),
+        Some(_) => traces_with(outcome, count, is_cut),
+    }));
+    (!parts.is_empty()).then(|| parts.join(", "))
 }
 
 /// Describes the result of a search for an outcome: `2 refused traces`.
 pub fn traces_with(outcome: Outcome, traces: u64, is_cut: bool) -> String {
     let at_least = if is_cut { "≥ " } else { "" };
     let noun = if traces == 1 { "trace" } else { "traces" };
-    format!("{at_least}{} {} {noun}", format::count(traces), outcome.label())
+    let traces = format::count(traces);
+    match outcome {
+        Outcome::ReturnedError => format!("{at_least}{traces} {noun} with a returned error"),
+        _ => format!("{at_least}{traces} {} {noun}", outcome.label()),
+    }
 }
 
 #[cfg(test)]
@@ -316,6 +337,8 @@ pub(crate) mod tests {
             errors: 0,
             errors_by_outcome: ErrorCounts::default(),
             period_failures_by_outcome: ErrorCounts::default(),
+            returned_errors: 0,
+            period_returned_errors: None,
             rate_per_s: overhead_ns as f64,
             period_failures: None,
             period_rate_per_s: None,
@@ -357,6 +380,27 @@ pub(crate) mod tests {
             handlers: Vec::new(),
             external: None,
         }
+    }
+
+    #[test]
+    fn time_of_a_queued_call_belongs_to_the_queue() {
+        for (transport, title) in [(Transport::Queue, "queue runs"), (Transport::Quic, "email runs")] {
+            let steps = steps_of(&edge("checkout", "email", transport, 0), &CallerStages::default());
+            assert_eq!(steps[5].title, title);
+        }
+    }
+
+    #[test]
+    fn returned_error_is_shown_where_it_fails_a_delivery() {
+        let shown = |caller| {
+            failures(&EdgeCost {
+                returned_errors: 3,
+                errors_by_outcome: ErrorCounts::from([0, 0, 12, 0]),
+                ..edge(caller, "email", Transport::Direct, 0)
+            })
+        };
+        assert_eq!(shown("queue").unwrap(), "12 stopped, 3 returned an error");
+        assert_eq!(shown("checkout").unwrap(), "12 stopped");
     }
 
     #[test]

@@ -2,7 +2,9 @@
 
 use cleave_protocol::Transport;
 use cleave_protocol::api::traces::TypicalSteps;
-pub use cleave_protocol::steps::{CallStep, FaultDelays, StepKind, steps, steps_with_faults, total};
+pub use cleave_protocol::steps::{
+    CallStep, FaultDelays, StepKind, serving_name, steps, steps_with_faults, total,
+};
 
 use crate::format;
 

@@ -346,6 +346,9 @@ pub(super) fn queues(queues: &[Queue]) -> Table<'_, Queue> {
     if queues.iter().any(|queue| queue.refused_attempts > 0) {
         table = table.right("REFUSED", |queue| queue.refused_attempts);
     }
+    if queues.iter().any(|queue| queue.stopped_attempts > 0) {
+        table = table.right("STOPPED", |queue| queue.stopped_attempts);
+    }
 
     let table = table
         .right("OLDEST", |queue| queue.figure(or_dash(queue.oldest_ms.map(age))))

@@ -91,7 +91,7 @@ fn cause(home: &Home, outcome: Outcome, undeliverable: TraceId) -> Case {
             (
                 page_between(home, &[&refuse], &clear[..1]),
                 "get-ads",
-                Some("overloaded"),
+                Some("injected fault (errors 100%) in `ad`"),
             )
         }
         Outcome::Stopped => {

@@ -1,9 +1,10 @@
 //! A queue whose deliveries do not succeed says so, with the reason and the age of its oldest message.
 
 use cleave_common::clock::Clock;
-use cleave_protocol::Outcome;
+use cleave_protocol::api::edge_costs::EdgeCost;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::queues::Queue;
+use cleave_protocol::{ErrorCounts, Outcome};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -77,6 +78,10 @@ fn refuse_message(home: &Home, name: &str, fault: &str) -> usize {
     let failure = queue.last_failure.expect("an attempt was refused");
     assert_eq!((failure.outcome, queue.failed_attempts), (Outcome::Refused, 0));
     assert_eq!(queue.failures_in_row, queue.refused_attempts);
+    assert!(
+        failure.text().starts_with("refused: injected fault ("),
+        "{failure:?}"
+    );
     check_views(home, name, &failure.text());
 
     run(home, "fault rm clerk");
@@ -133,4 +138,56 @@ fn queue_whose_deliveries_fail_or_are_refused_does_not_look_healthy() {
     );
     assert!(refuse_message(&home, "offers", "--errors 100%") > 0);
     message_that_waits_for_its_retry_keeps_its_age(&home);
+}
+
+/// Waits until the edge of the deliveries has the wanted figures, in the report for the time since the start.
+fn wait_deliveries(home: &Home, is_wanted: impl Fn(&EdgeCost) -> bool) {
+    wait_for("the edge of the deliveries", || {
+        let edges = home.api.fetch(&endpoints::EDGE_COSTS.with("since", 0)).edges;
+        let is_found = edges.iter().any(|edge| edge.is_delivery() && is_wanted(edge));
+        is_found.then_some(()).ok_or_else(|| format!("{edges:?}"))
+    });
+}
+
+#[test]
+fn queue_and_edge_count_the_same_outcomes_and_none_for_a_restart() {
+    let mut home = Home::with(&[]).rules(RULES).start();
+    let install = Req::new(Method::PUT, "/api/v1/handlers/clerk");
+    home.api
+        .send(install.body("application/wasm", rejecting_consumer()))
+        .expect::<Value>();
+    home.wait_serving("clerk");
+
+    send(&home, "returns", "!");
+    let queue = home.wait_queue("returns", |queue| queue.last_failure.is_some());
+    assert_eq!(queue.unsuccessful_attempts(), "1 (1 returned an error)");
+    wait_deliveries(&home, |edge| {
+        let traces = edge.period_returned_errors.map(|found| found.traces);
+        (edge.returned_errors, traces) == (1, Some(1))
+    });
+
+    run(&home, "handler stop clerk");
+    home.wait_placed(home.placement().generation);
+    send(&home, "orders", "tea");
+    home.wait_queue("orders", |queue| queue.stopped_attempts >= 2);
+    run(&home, "queue pause orders");
+    wait_deliveries(&home, |edge| {
+        let queue = home.api.fetch(&endpoints::QUEUE.at("orders")).queue;
+        let stopped = queue.stopped_attempts;
+        edge.errors_by_outcome == ErrorCounts::from([0, 0, stopped, 0])
+            && queue.unsuccessful_attempts() == format!("0, and {stopped} stopped")
+    });
+    assert!(run(&home, "queue ls").contains("STOPPED"));
+
+    // The fault keeps the message waiting, and ends with the node.
+    run(&home, "handler start clerk");
+    home.wait_serving("clerk");
+    run(&home, "fault set clerk --errors 100% --for 1h");
+    run(&home, "queue resume orders");
+    home.restart();
+    let queue = home.wait_queue("orders", |queue| queue.done == 1);
+    assert_eq!(
+        (queue.unsuccessful_attempts().as_str(), queue.last_failure),
+        ("0", None)
+    );
 }

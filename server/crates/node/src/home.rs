@@ -254,7 +254,7 @@ impl Home {
         let home = Arc::new(Self {
             data: data.to_owned(),
             otlp: OtlpEndpoints::new(&stores, &config, otlp, &clock),
-            consumers: spawn_consumers(&stores, &cluster.local_node, &handlers, &listener_tasks),
+            consumers: new_consumers(&stores, &cluster.local_node, &handlers, &listener_tasks),
             policies: Arc::new(HomePolicies::new(&config, &handlers, &cluster.nodes)),
             handlers,
             leased_labs: lessons::LeasedLabs::open(data),
@@ -380,6 +380,7 @@ impl Home {
         self.listener_tasks
             .spawn("folder", Arc::clone(self).watch_handlers(folder));
         self.forward_changes();
+        self.start_consumers_when_placed();
         self.store_for_successor();
         self.remove_leftover_labs().await;
         if let Some(directory) = self.local_node.runtime.unmapped_code_directory() {
@@ -476,6 +477,23 @@ impl Home {
         });
     }
 
+    /// Delivers messages once the handlers have their first routes. Until then, an attempt would be refused, or would lose
+    /// a try because a handler that it calls is missing. A large component that is still compiled holds up no queue.
+    fn start_consumers_when_placed(self: &Arc<Self>) {
+        let home = Arc::clone(self);
+        self.listener_tasks.spawn("first-routes", async move {
+            let ended = home.listener_tasks.token();
+            let mut changes = home.placement.changes();
+            while !home.placement.is_placed() {
+                let Some(Ok(())) = ended.run_until_cancelled(changes.changed()).await else {
+                    return;
+                };
+            }
+
+            home.consumers.start();
+        });
+    }
+
     async fn stop(self: Arc<Self>) {
         drain("listener tasks", &self.listener_tasks, LISTENER_DRAIN_MAX).await;
         self.nodes.drain_all().await;
@@ -488,8 +506,8 @@ impl Home {
     }
 }
 
-/// Starts the consumers of the queues, which end with `tasks`.
-fn spawn_consumers(
+/// Returns the consumers of the queues, which end with `tasks`. They are not started yet.
+fn new_consumers(
     stores: &Stores,
     local_node: &LocalNode,
     handlers: &Arc<Handlers>,
@@ -500,7 +518,7 @@ fn spawn_consumers(
         recorder: Arc::clone(&stores.recorder),
         format_error: error_formatter(Arc::clone(handlers)),
     };
-    Consumers::spawn(stores.queues.clone(), config, tasks)
+    Consumers::new(stores.queues.clone(), config, tasks)
 }
 
 /// Cancels tasks and waits for them. Logs those that do not end in time.

@@ -17,6 +17,8 @@ pub const OUTCOME: &str = "cleave.outcome";
 pub const RETURNED_ERROR: &str = "cleave.returned_error";
 /// Name of the internal span in which a caller waits between two attempts of a call.
 pub const RETRY_PAUSE: &str = "pause before retry";
+/// Start of the message of a call that an injected fault refuses. A span keeps only the code and the message of an error.
+pub const INJECTED_FAULT: &str = "injected fault";
 
 /// How a call, an attempt to deliver a message, or a request has ended. Later variants are more severe.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -76,6 +78,8 @@ impl Outcome {
         match self {
             // The code would suggest that the handler is missing.
             Self::Stopped => message.to_owned(),
+            // The code is the one for which callers must be prepared, but nothing is overloaded.
+            _ if code == ErrorCode::Overloaded && message.starts_with(INJECTED_FAULT) => message.to_owned(),
             _ => format!("{code}: {message}"),
         }
     }
@@ -179,6 +183,13 @@ mod tests {
         assert_eq!(lost.unsent().outcome(), Outcome::Refused);
         assert_eq!(CallError::shed("too late").outcome(), Outcome::Refused);
         assert_eq!(CallError::stopped("`ad` is stopped").outcome(), Outcome::Stopped);
+    }
+
+    #[test]
+    fn reason_of_an_injected_refusal_does_not_claim_an_overload() {
+        let reason = |message| Outcome::Refused.reason(ErrorCode::Overloaded, message);
+        assert_eq!(reason("injected fault in `ad`"), "injected fault in `ad`");
+        assert_eq!(reason("it is busy"), "overloaded: it is busy");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! The durations add up to the duration of the call. Only the sum of both network steps is measured, so each of them is
 //! marked as half. The web UI and the command line show the same steps.
 
-use crate::{CallerStages, Span, SpanKind};
+use crate::{CallerStages, Span, SpanKind, Transport};
 
 /// Kind of a step. It determines the colour in tables, diagrams and legends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,6 +88,11 @@ impl FaultDelays {
             at_callee_ns: callee.map_or(0, Span::fault_ns),
         }
     }
+}
+
+/// Returns who does steps 4 to 7 of a call. A queued call ends when its message is stored, so its callee has no part in it.
+pub fn serving_name(callee: &str, transport: Option<Transport>) -> &str {
+    if transport == Some(Transport::Queue) { "queue" } else { callee }
 }
 
 /// Returns the nine steps in order. Between them are the steps without a number, if they took any time.

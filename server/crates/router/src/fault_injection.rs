@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use cleave_call::dispatch::{Call, Reply};
 use cleave_call::faults::{ActiveFault, Place};
 use cleave_call::telemetry::fields;
+use cleave_protocol::outcome::INJECTED_FAULT;
 use cleave_protocol::span::Value;
 use cleave_protocol::{CallError, ErrorCode};
 
@@ -230,18 +231,16 @@ impl<'f> FaultEffects<'f> {
     }
 
     fn error(&self, code: ErrorCode, call: &Call) -> CallError {
-        let failed = match code {
-            ErrorCode::Deadline => "did not respond by its deadline",
-            ErrorCode::Overloaded => "was refused",
-            _ => "could not be reached",
+        let function = &call.function;
+        let because = |failed| format!("`{function}` {failed} because of an injected fault ({self})");
+        let reason = match code {
+            ErrorCode::Overloaded => format!("{INJECTED_FAULT} ({self}) on the way to `{function}`"),
+            ErrorCode::Deadline => because("did not respond by its deadline"),
+            _ => because("could not be reached"),
         };
         let cause = self.cause.map(|cause| cause.injected.clear_command());
         let remedy = cause.unwrap_or_default();
-        let message = format!(
-            "`{}` {failed} because of an injected fault ({self}); end it with `{remedy}`",
-            call.function
-        );
-        CallError::new(code, message)
+        CallError::new(code, format!("{reason}; end it with `{remedy}`"))
     }
 }
 

@@ -136,11 +136,6 @@ impl Router {
         entered: Instant,
         error: &CallError,
     ) {
-        // The message only waits.
-        if is_unsent_delivery(&call.caller, error) {
-            return;
-        }
-
         let key = EdgeKey::new(&call.caller, callee, &call.function.interface);
         let counters = self.edges.counters(&key);
         // The edge keeps its transport, as the handler keeps its place. But this call was not queued.
@@ -150,6 +145,9 @@ impl Router {
         };
         counters.record_empty(transport, Outcome::Stopped, Duration::ZERO);
 
+        if is_unsent_delivery(&call.caller, error) {
+            return;
+        }
         if call.trace.sampled || counters.keeps_span(true, Duration::ZERO) {
             let mut span = self.standalone_span(SpanFields::from_call(call), None, entered, Err(error));
             span.span_mut().peer = Some(callee.clone());

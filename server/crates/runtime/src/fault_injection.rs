@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use cleave_call::dispatch::Call;
 use cleave_call::faults::{ActiveFault, Place};
 use cleave_call::telemetry::{OpenSpan, fields};
+use cleave_protocol::outcome::INJECTED_FAULT;
 use cleave_protocol::span::Value;
 use cleave_protocol::{CallError, ErrorCode};
 use rustix::time::{ClockId, clock_gettime};
@@ -61,7 +62,7 @@ impl Deployed {
         let fault = &active.in_handler;
         if fails {
             let message = format!(
-                "`{}` has an injected fault ({fault}); end it with `{}`",
+                "{INJECTED_FAULT} ({fault}) in `{}`; end it with `{}`",
                 self.name,
                 active.injected.clear_command()
             );

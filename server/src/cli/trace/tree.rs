@@ -8,7 +8,7 @@ use cleave_protocol::api::traces::{SpanRow, TraceDetail};
 use cleave_protocol::external::DB_QUERY_TEXT;
 use cleave_protocol::format::{duration_f64, plural};
 use cleave_protocol::span::{CallerStages, Span, Stages};
-use cleave_protocol::steps::{CallStep, FaultDelays, steps_with_faults, total};
+use cleave_protocol::steps::{CallStep, FaultDelays, serving_name, steps_with_faults, total};
 use cleave_protocol::{Outcome, SpanId, SpanKind, SpanStatus, Transport, http_call};
 
 use super::causes::{profiles, stack_traces};
@@ -204,7 +204,7 @@ fn slowest_call(rows: &[SpanRow]) -> Option<(&Span, &CallerStages)> {
 /// Renders the nine steps. Steps 3 and 8 are the halves of one measured value.
 fn steps(span: &Span, stages: &CallerStages, trace: &[SpanRow]) -> String {
     let peer = span.peer.as_ref().map_or("its callee", |peer| peer.as_str());
-    let callee = if span.transport == Some(Transport::Queue) { "queue" } else { peer };
+    let callee = serving_name(peer, span.transport);
     let mut spans = trace.iter().map(|row| &row.span);
     let server = spans.find(|other| other.kind == SpanKind::Server && other.parent_id == Some(span.span_id));
     let faults = FaultDelays::from_spans(span, server);

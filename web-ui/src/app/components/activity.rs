@@ -9,7 +9,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use super::hold::Hold;
-use crate::activity::{Activity, Subject, prepend, response_codes, typical_traces};
+use crate::activity::{Activity, Subject, example_label, prepend, response_codes, typical_traces};
 use crate::app::live::{FetchState, fetch_into, fetch_on_connect, fetch_repeatedly, live};
 use crate::app::optional::OptionalSignal;
 use crate::app::{api, while_shown};
@@ -104,7 +104,7 @@ fn charts_and_lists(
             .unwrap_or_default();
         view! {
             {chart("calls", &activity.calls_per_s, "", format::rate)}
-            {chart("errors", &activity.errors_per_s, "bad", format::rate)}
+            {chart("errors, except returned ones", &activity.errors_per_s, "bad", format::rate)}
             {chart("p99", &activity.p99_ns, "", |ns| format::duration(ns as u64))}
         }
     };
@@ -124,7 +124,7 @@ fn charts_and_lists(
             let row = |(reason, trace): (&'static str, &TraceSummary)| {
                 let href = Route::Trace(trace.trace_id, None).path();
                 view! {
-                    <li><a href=href data-example=reason><span class="faint">{reason}</span> " " {trace.name.clone()} " " <span class="num">{format::duration(trace.duration_ns)}</span></a></li>
+                    <li><a href=href data-example=reason><span class="faint">{example_label(reason, trace.outcome)}</span> " " {trace.name.clone()} " " <span class="num">{format::duration(trace.duration_ns)}</span></a></li>
                 }
             };
             found.into_iter().map(row).collect_view()

@@ -42,7 +42,7 @@ const COLUMNS: [Column<'static>; 11] = [
     Column::new(
         "failed attempts",
         "num wide",
-        "Attempts that failed since Cleave started. One message can fail several times. In a refused attempt, the handler did not run.",
+        "Attempts that failed since Cleave started. One message can fail several times. In a refused or stopped attempt, the handler did not run.",
     ),
     Column::new(
         "oldest",
@@ -190,13 +190,9 @@ pub fn oldest(queue: &Queue) -> String {
     queue.figure(queue.oldest_ms.map_or_else(|| "–".to_owned(), format::age))
 }
 
-/// Returns the number of failed attempts, and that of refused ones if there are any.
+/// Returns the number of failed attempts, and those of refused and stopped ones if there are any.
 pub fn failures(queue: &Queue) -> String {
-    let failed = format::count(queue.failed_attempts);
-    match queue.refused_attempts {
-        0 => failed,
-        refused => format!("{failed}, and {} refused", format::count(refused)),
-    }
+    queue.unsuccessful_attempts()
 }
 
 /// Returns the estimated wait of a new message.

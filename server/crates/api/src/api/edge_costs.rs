@@ -10,7 +10,7 @@ use cleave_protocol::api::edge_costs::{EdgeCosts, EdgeCostsQuery, FailedTraces};
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::external_edges::ExternalEdgesQuery;
 use cleave_protocol::api::traces::TraceQuery;
-use cleave_protocol::{ErrorCounts, HandlerName, edge_name};
+use cleave_protocol::{ErrorCounts, HandlerName, Outcome, edge_name};
 use cleave_router::edges::EdgeKey;
 use cleave_traces::{cost_report, cost_report_for_period};
 use tokio::time::Instant;
@@ -119,6 +119,11 @@ async fn compute_for_period(context: &Context, query: EdgeCostsQuery) -> Result<
                 *count = u64::from(count_traces(context, search).await?.traces);
             }
             edge.period_failures_by_outcome = counts.into();
+        }
+
+        if edge.is_delivery() {
+            let search = edge.failure_query(Some(Outcome::ReturnedError), query.since, query.until);
+            edge.period_returned_errors = Some(count_traces(context, search).await?);
         }
     }
     costs.now_unix_ms = context.recorder.clock().now_ms();

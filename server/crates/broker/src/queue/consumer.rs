@@ -84,14 +84,27 @@ impl Consumers {
 
     pub(super) fn spawn_with(queues: Queues, config: ConsumerConfig, lease: Duration, tasks: &Tasks) -> Self {
         let consumers = Self {
+            lease,
+            ..Self::new(queues, config, tasks)
+        };
+        consumers.start();
+        consumers
+    }
+
+    /// Like [`spawn`](Self::spawn), but the loops begin only with [`start`](Self::start).
+    pub fn new(queues: Queues, config: ConsumerConfig, tasks: &Tasks) -> Self {
+        Self {
             queues,
             config,
-            lease,
+            lease: LEASE,
             routes: watch::Sender::new(0),
             tasks: tasks.clone(),
-        };
-        tasks.spawn("queue-consumers", consumers.clone().watch_queues());
-        consumers
+        }
+    }
+
+    /// Starts the loops. Call it once.
+    pub fn start(&self) {
+        self.tasks.spawn("queue-consumers", self.clone().watch_queues());
     }
 
     /// Makes paused queues try again at once. Call this when a handler was added or removed.

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use cleave_protocol::Outcome;
 use cleave_protocol::api::queues::{DeliveryFailure, QueueMinute};
 use cleave_queue_engines::{MessageId, Settled};
 use hdrhistogram::Histogram;
@@ -57,8 +58,10 @@ pub(super) struct QueueStats {
 /// The attempts of one queue that did not succeed.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Failures {
-    /// Number of attempts in which nothing ran.
+    /// Number of attempts in which nothing ran, although the handler was not stopped.
     pub refused: u64,
+    pub stopped: u64,
+    pub returned_errors: u64,
     /// Number of attempts since the last success.
     pub in_row: u64,
     pub last: Option<DeliveryFailure>,
@@ -144,14 +147,21 @@ impl QueueStats {
     }
 
     /// Counts an attempt in which nothing ran.
-    pub(super) fn record_refusal(&mut self, now_ms: i64) {
-        self.history.current(now_ms).events.refused_attempts += 1;
-        self.failures.refused += 1;
+    pub(super) fn record_refusal(&mut self, now_ms: i64, outcome: Outcome) {
+        let minute = &mut self.history.current(now_ms).events;
+        if outcome == Outcome::Stopped {
+            minute.stopped_attempts += 1;
+            self.failures.stopped += 1;
+        } else {
+            minute.refused_attempts += 1;
+            self.failures.refused += 1;
+        }
     }
 
     /// Records the reason of a failed or refused attempt.
     pub(super) fn record_failure(&mut self, failure: DeliveryFailure) {
         self.failures.in_row += 1;
+        self.failures.returned_errors += u64::from(failure.outcome == Outcome::ReturnedError);
         self.failures.last = Some(failure);
     }
 
@@ -360,6 +370,7 @@ mod tests {
             done: 1,
             failed_attempts: 2,
             refused_attempts: 0,
+            stopped_attempts: 0,
             dead: 1,
             wait_p50_ms: 4,
             wait_max_ms: 900,

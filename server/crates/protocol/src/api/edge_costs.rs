@@ -75,6 +75,12 @@ pub struct EdgeCost {
     /// The same by outcome. Absent without errors.
     #[serde(default, skip_serializing_if = "ErrorCounts::is_empty")]
     pub errors_by_outcome: ErrorCounts,
+    /// Number of calls since the start that returned `err`. They are not among `errors`.
+    #[serde(default)]
+    pub returned_errors: u64,
+    /// Stored traces of the requested period in which a delivery returned `err`. Absent without a period, or for other calls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub period_returned_errors: Option<FailedTraces>,
     /// Stored traces of the requested period in which a call has an error. Absent without a period.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub period_failures: Option<FailedTraces>,
@@ -134,15 +140,22 @@ impl From<&TracePage> for FailedTraces {
 pub const SAMPLE_REQUESTS_MIN: u32 = 5;
 
 impl EdgeCost {
+    /// Returns true if its calls are the attempts to deliver messages.
+    pub fn is_delivery(&self) -> bool {
+        self.caller == HandlerName::queue()
+    }
+
     /// Returns the search for the traces of a period in which a call along this edge has an error, or this `outcome`. Like
     /// `errors`, it leaves out the calls that their caller has cancelled, and those of experiments.
     pub fn failure_query(&self, outcome: Option<Outcome>, from: Option<u64>, to: Option<u64>) -> TraceQuery {
         let (edge, callee) = (edge_name(&self.caller, &self.interface), &self.callee);
         let ending = match outcome {
-            Some(outcome) => format!("outcome = {outcome}"),
-            None => "status = error".to_owned(),
+            // A reply has no code.
+            Some(outcome @ Outcome::ReturnedError) => format!("outcome = {outcome}"),
+            Some(outcome) => format!("outcome = {outcome} && code != cancelled"),
+            None => "status = error && code != cancelled".to_owned(),
         };
-        let failed = format!("{ending} && code != cancelled && .cleave.side = nil");
+        let failed = format!("{ending} && .cleave.side = nil");
         TraceQuery {
             q: Some(format!(
                 "{{ edge = \"{edge}\" && peer = \"{callee}\" && {failed} }}"

@@ -55,13 +55,19 @@ pub struct Queue {
     pub kept_done: u64,
     /// Number of failed attempts since the start.
     pub failed_attempts: u64,
+    /// Number of those in which the handler returned an error.
+    #[serde(default)]
+    pub returned_errors: u64,
     /// Number of attempts since the start in which nothing ran, because the handler was unavailable. They use no try.
     #[serde(default)]
     pub refused_attempts: u64,
-    /// Number of failed or refused attempts since the last success, while messages wait because of them. Otherwise 0.
+    /// Number of attempts since the start in which nothing ran, because the handler was stopped. They use no try.
+    #[serde(default)]
+    pub stopped_attempts: u64,
+    /// Number of attempts since the last success, while messages wait because of them. Otherwise 0.
     #[serde(default)]
     pub failures_in_row: u64,
-    /// The last failed or refused attempt since the start.
+    /// The last attempt since the start that did not succeed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<DeliveryFailure>,
     /// Time since the oldest message that is ready, delayed or leased was sent.
@@ -168,6 +174,8 @@ pub struct QueueMinute {
     pub failed_attempts: u64,
     #[serde(default)]
     pub refused_attempts: u64,
+    #[serde(default)]
+    pub stopped_attempts: u64,
     pub dead: u64,
     /// Median and maximum time that messages waited for a consumer after they were due.
     pub wait_p50_ms: u64,

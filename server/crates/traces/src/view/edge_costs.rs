@@ -217,6 +217,8 @@ fn edge_costs(
         calls: edge.calls,
         errors: edge.errors,
         errors_by_outcome: edge.errors_by_outcome,
+        returned_errors: edge.returned_errors,
+        period_returned_errors: None,
         rate_per_s: edge.rate_per_s,
         period_rate_per_s: None,
         period_failures: None,

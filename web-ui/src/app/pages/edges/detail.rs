@@ -19,7 +19,6 @@ use crate::edge_id::EdgeId;
 use crate::format;
 use crate::period::Period;
 use crate::route::Route;
-use crate::steps::steps;
 
 const STEP_COLUMNS: [Column<'static>; 4] = [
     Column::new("number", "unnamed", "Position among the nine steps of a call."),
@@ -116,11 +115,10 @@ fn stages(edge: &EdgeCost) -> AnyView {
         return view! { <p class="soft small">{text}</p> }.into_any();
     }
     let CostSample { p50, p99, .. } = sample;
-    let callee = edge.callee.to_string();
-    let rows = steps(p50, 0, &callee)
+    let rows = edge_costs::steps_of(edge, p50)
         .into_iter()
         .map(|step| {
-            let same = steps(p99, 0, &callee).into_iter().find(|other| other.number == step.number && other.kind == step.kind);
+            let same = edge_costs::steps_of(edge, p99).into_iter().find(|other| other.number == step.number && other.kind == step.kind);
             let slow = same.map_or_else(|| "–".to_owned(), |other| format::duration(other.ns));
             view! {
                 <tr>

@@ -21,8 +21,10 @@ pub fn links(
     period: Memo<Period>,
     costs: RwSignal<FetchState<EdgeCosts>>,
 ) -> AnyView {
-    ErrorCounts::OUTCOMES
+    let outcomes = ErrorCounts::OUTCOMES.into_iter().chain([Outcome::ReturnedError]);
+    outcomes
         .map(|outcome| link(outcome, edge, period, costs))
+        .collect_view()
         .into_any()
 }
 
@@ -33,7 +35,7 @@ fn link(
     costs: RwSignal<FetchState<EdgeCosts>>,
 ) -> AnyView {
     let count = move |edge: &EdgeCost| {
-        let mut errors = edge_costs::errors(edge).present();
+        let mut errors = edge_costs::outcomes(edge);
         errors.find_map(|(present, count)| (present == outcome).then_some(count))
     };
     let query = move || {
@@ -59,7 +61,7 @@ fn link(
 
     let label = move || match found.get() {
         Some(found) => edge_costs::traces_with(outcome, found.traces.into(), found.is_cut),
-        None => sentence_case(&format!("{} traces", outcome.label())),
+        None => sentence_case(&format!("{outcome} traces")),
     };
     // The counters of the edge cover all calls, but only some have a trace.
     let remark = move || {
@@ -68,7 +70,12 @@ fn link(
             .get()
             .is_some_and(|found| !found.is_cut && u64::from(found.traces) < calls);
         let calls = format::plural(calls, "call", "calls");
-        let text = format!("{calls} in all. A trace can have several, and not all traces are stored.");
+        let is_unsent = matches!(outcome, Outcome::Refused | Outcome::Stopped);
+        let text = if is_unsent && edge.is_some_and(EdgeCost::is_delivery) {
+            format!("{calls} in all. An attempt that does not reach the handler's node has no trace.")
+        } else {
+            format!("{calls} in all. A trace can have several, and not all traces are stored.")
+        };
         is_fewer.then(|| view! { <span class="small soft">{text}</span> })
     };
     let has_failures = Memo::new(move |_| query().is_some());

@@ -21,8 +21,8 @@ const CHARTS: [Chart; 8] = [
     ("enqueued", |minute| minute.enqueued, Measure::Count, ""),
     ("done", |minute| minute.done, Measure::Count, ""),
     (
-        "failed or refused",
-        |minute| minute.failed_attempts + minute.refused_attempts,
+        "failed, refused or stopped",
+        |minute| minute.failed_attempts + minute.refused_attempts + minute.stopped_attempts,
         Measure::Count,
         "bad",
     ),

@@ -22,7 +22,7 @@ use crate::app::components::{badges, prose};
 use crate::app::live::{FetchState, live};
 use crate::app::optional::OptionalSignal;
 use crate::app::{api, shell};
-use crate::steps::{CallStep, FaultDelays, sentence, steps_with_faults, total};
+use crate::steps::{CallStep, FaultDelays, sentence, serving_name, steps_with_faults, total};
 use crate::waterfall::short_name;
 use crate::{format, headlines};
 
@@ -156,7 +156,8 @@ fn stages(own: &SpanRow, server: Option<&SpanRow>, typical: TypicalByTransport) 
     match recorded_stages(span, server) {
         _ if span.is_external_call() => (external_card(span, &callee), ().into_any()),
         Some(Ok(stages)) => {
-            let steps = steps_with_faults(&stages, span.connect_ns(), faults, callee.as_str());
+            let serving = serving_name(callee.as_str(), span.transport);
+            let steps = steps_with_faults(&stages, span.connect_ns(), faults, serving);
             let other = TypicalTimes::for_span(span, &callee, typical);
             let table = table_card(&steps, other.as_ref());
             (nine_steps_card(span, server, &steps, &callee), table)

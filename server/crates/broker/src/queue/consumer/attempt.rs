@@ -130,7 +130,7 @@ impl Attempt {
 
         queues.update_stats(queue, |stats, now_ms| {
             if matches!(self.outcome, AttemptOutcome::Unavailable(_)) {
-                stats.record_refusal(now_ms);
+                stats.record_refusal(now_ms, outcome);
             }
             stats.record_failure(failure);
         });
