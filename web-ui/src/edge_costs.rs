@@ -2,9 +2,7 @@
 //!
 //! Every prediction names its basis. Sorting is stable. Not here: the measurement of the costs, which the server does.
 
-use cleave_protocol::api::edge_costs::{
-    CostSample, EdgeCost, EdgeCosts, EstimateSource, FailedTraces, TransportCost,
-};
+use cleave_protocol::api::edge_costs::{CostSample, EdgeCost, EdgeCosts, EstimateSource, TransportCost};
 use cleave_protocol::{CallerStages, ErrorCounts, HandlerName, Outcome, Transport};
 
 use crate::format;

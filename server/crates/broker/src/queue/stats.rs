@@ -316,7 +316,7 @@ mod tests {
     fn queue_is_failing_while_messages_wait_for_a_success() {
         let failure = DeliveryFailure {
             ended_unix_ms: 500,
-            outcome: cleave_protocol::Outcome::Failed,
+            outcome: Outcome::Failed,
             error: cleave_queue_engines::lease_expired(),
         };
         let mut stats = QueueStats::default();
