@@ -72,7 +72,7 @@ impl Client {
     }
 
     #[track_caller]
-    fn send(&mut self, message: impl Into<Message>) {
+    pub(crate) fn send(&mut self, message: impl Into<Message>) {
         self.0.send(message.into()).expect("the connection is open");
     }
 
@@ -102,7 +102,7 @@ impl Client {
 
     /// Reads up to the close frame, answers it, and returns its code and reason.
     #[track_caller]
-    fn end(mut self) -> (u16, String) {
+    pub(crate) fn end(mut self) -> (u16, String) {
         loop {
             if let Message::Close(Some(end)) = self.next() {
                 let _ = self.0.flush();

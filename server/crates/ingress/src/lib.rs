@@ -112,7 +112,9 @@ impl Context {
                 CallError::new(error.code, HIDDEN_EXCEPTION)
             }
             // The function exists, but its handler does not run at the moment.
-            ErrorCode::NotFound => CallError::new(ErrorCode::Unreachable, &error.message),
+            ErrorCode::NotFound if !error.is_stopped() => {
+                CallError::new(ErrorCode::Unreachable, &error.message)
+            }
             _ => error.clone(),
         }
     }

@@ -414,6 +414,8 @@ impl Handlers {
 
         self.end_outdated_canaries(table);
         self.public.update(table);
+        let stopped = self.public.stopped_providers(table);
+        table.resolution.edge_providers.extend(stopped);
     }
 
     /// Returns the functions that other programs may call.

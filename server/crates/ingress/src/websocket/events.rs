@@ -15,7 +15,7 @@ use cleave_protocol::builtin::websocket::EVENTS;
 use cleave_protocol::http_call::Headers;
 use cleave_protocol::value::{Reader, ValueError, put_bytes, put_leb, put_str};
 use cleave_protocol::{
-    CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName, SpanKind, SpanStatus, TraceContext,
+    CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName, SpanKind, TraceContext,
 };
 use tokio_tungstenite::tungstenite::Message;
 
@@ -218,7 +218,9 @@ fn decode<T>(reply: Reply, read: fn(&mut Reader<'_>) -> Result<T, ValueError>) -
 }
 
 fn end_trace(span: Option<OpenSpan>, error: Option<&CallError>) {
-    if let (Some(mut span), Some(CallError { code, message, .. })) = (span, error.cloned()) {
-        span.span_mut().status = SpanStatus::Failed { code, message };
+    if let (Some(mut span), Some(error)) = (span, error) {
+        let record = span.span_mut();
+        record.status = error.into();
+        record.set_outcome(error.outcome());
     }
 }

@@ -7,7 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cleave_config::{Config, PublicSections};
-use cleave_grpc::public::PublicApi;
+use cleave_grpc::public::{PublicApi, PublicInterface};
+use cleave_protocol::HandlerName;
+use cleave_protocol::control::EdgeProvider;
 use parking_lot::{Mutex, RwLock};
 
 use super::HandlerTable;
@@ -42,6 +44,27 @@ impl PublicInterfaces {
 
     pub(super) fn api(&self) -> Arc<PublicApi> {
         Arc::clone(&self.api.read())
+    }
+
+    /// Returns the edges from the ingress to stopped handlers. The routes of interfaces list only running handlers, so
+    /// without these a request would find no provider, or another one.
+    pub(super) fn stopped_providers(&self, table: &HandlerTable) -> Vec<EdgeProvider> {
+        let has_stopped_provider = |public: &&PublicInterface| {
+            let entry = table.entries.get(&public.handler);
+            let mut routes = table.resolution.interfaces.iter();
+            let route = routes.find(|route| route.interface.is_compatible_with(&public.wit.name));
+            // A gRPC service can have the calls, while the handler only supplies the types.
+            let first = route.and_then(|route| route.providers.first());
+            entry.is_some_and(|entry| entry.is_stopped) && first.is_none_or(|first| *first == public.handler)
+        };
+
+        let api = self.api();
+        let stopped = api.interfaces.iter().filter(has_stopped_provider);
+        Vec::from_iter(stopped.map(|public| EdgeProvider {
+            caller: HandlerName::ingress(),
+            interface: public.wit.name.clone(),
+            provider: public.handler.clone(),
+        }))
     }
 
     /// Binds the functions again if a public interface has changed. A stopped handler keeps its functions, so that
