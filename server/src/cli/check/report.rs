@@ -181,7 +181,7 @@ impl<'a> Report<'a> {
             if crash.is_certain {
                 "crashes at a request"
             } else {
-                "crashes without its callees and grants, which a check lacks"
+                "fails in a check, which has no state, callees or grants"
             }
         } else if self.resolution.missing.contains_key(&good.name) {
             "ok, with missing imports"

@@ -212,7 +212,7 @@ fn check_says_ok_only_if_its_request_has_not_crashed() {
         (&["kiosk.wasm"][..], "kiosk.wasm  crashes at a request"),
         (
             &["kiosk.wasm", "pricing.wasm"],
-            "kiosk.wasm  crashes without its callees",
+            "kiosk.wasm  fails in a check, which has no state, callees",
         ),
     ] {
         let text = cleave_in(folder.path(), &[&["check"], files].concat())
