@@ -62,11 +62,11 @@ impl Subject {
 
     /// Returns false if the summary shows that the search for its traces cannot find this one.
     pub fn may_be_in(&self, trace: &TraceSummary) -> bool {
-        // Only a handler that has answered is sure to have a span.
+        // A summary lists neither external nor built-in callees.
         let has =
             |name: &HandlerName| trace.handlers.contains(name) || name.is_external() || name.is_reserved();
         match self {
-            Self::Handler(name) => has(name) || trace.errors > 0,
+            Self::Handler(name) => has(name),
             // The callee of a queued call has a trace of its own.
             Self::Edge(caller, _) => has(caller),
         }

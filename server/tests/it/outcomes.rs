@@ -22,6 +22,8 @@ struct Case {
     trace: TraceId,
     /// Label of the row of the operation.
     label: &'static str,
+    /// Handler to which the operation was addressed.
+    callee: &'static str,
     /// A part of its reason.
     reason: Option<&'static str>,
 }
@@ -106,7 +108,17 @@ fn cause(home: &Home, outcome: Outcome, undeliverable: TraceId) -> Case {
             (trace, "get-ads", Some("`ad` is stopped"))
         }
     };
-    Case { trace, label, reason }
+    let callee = match label {
+        "charge" => "payment",
+        "get-ads" => "ad",
+        _ => "email",
+    };
+    Case {
+        trace,
+        label,
+        callee,
+        reason,
+    }
 }
 
 #[test]
@@ -143,6 +155,7 @@ fn every_outcome_is_the_same_in_all_views_together_and_apart() {
 
         check_order_of_dead_mail(&home, undeliverable);
         check_order_of_waiting_mail(&home);
+        check_order_of_refused_mail(&home);
     }
 }
 
@@ -208,6 +221,22 @@ fn check_order_of_waiting_mail(home: &Home) {
     legs_and_unattempted(order, (2, 0));
 }
 
+/// A call that does not reach its queue is found by the handler that it was for.
+fn check_order_of_refused_mail(home: &Home) {
+    run(
+        home,
+        &[
+            "fault", "set", "email", "--from", "checkout", "--errors", "100%", "--for", "1h",
+        ],
+    );
+    let order = order(home, "", "");
+    run(home, &["fault", "clear"]);
+
+    let rows = complete_rows(home, order);
+    assert_eq!(row_of(&rows, "send-confirmation").outcome, Outcome::Refused);
+    views::check_found_by_callee(home, order, "email", "error");
+}
+
 /// Returns a trace with two retried attempts and a refused one.
 fn check_retries_of_a_call(home: &Home) -> TraceId {
     let refuse: [&[&str]; 2] = [
@@ -217,6 +246,8 @@ fn check_retries_of_a_call(home: &Home) -> TraceId {
     let trace = page_between(home, &refuse, &[&["fault", "clear"], &["policy", "rm", ADS]]);
 
     let rows = complete_rows(home, trace);
+    views::check_found_by_callee(home, trace, "ad", "error");
+
     let labelled = rows
         .rows
         .iter()

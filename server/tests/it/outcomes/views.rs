@@ -85,7 +85,32 @@ pub(super) fn check(home: &Home, case: &Case, outcome: Outcome) {
     let found = home.api.fetch(&endpoints::TRACES.query(&by_outcome)).items;
     assert_eq!(found.len(), 1, "{outcome}");
 
+    let status = if has_failed_span { "error" } else { "ok" };
+    check_found_by_callee(home, case.trace, case.callee, status);
     check_command_line(home, case, outcome, &by_id);
+}
+
+/// The link from a problem of a handler finds the trace, and so do the query language and the command line.
+pub(super) fn check_found_by_callee(home: &Home, trace: TraceId, callee: &str, status: &str) {
+    let by_filter = TraceQuery {
+        handler: Some(callee.parse().expect("it is a name")),
+        status: Some(status.to_owned()),
+        ..TraceQuery::default()
+    };
+    let by_query = TraceQuery {
+        q: Some(format!("{{ handler = {callee} }}")),
+        ..TraceQuery::default()
+    };
+    for query in [by_filter, by_query] {
+        let found = home.api.fetch(&endpoints::TRACES.query(&query)).items;
+        assert!(
+            found.iter().any(|found| found.trace_id == trace),
+            "{query:?}: {found:?}"
+        );
+    }
+
+    let listed = run(home, &["trace", "ls", "--handler", callee, "--status", status]).stdout;
+    assert!(listed.contains(&trace.to_string()), "{callee}: {listed}");
 }
 
 fn check_command_line(home: &Home, case: &Case, outcome: Outcome, by_id: &str) {

@@ -22,6 +22,23 @@ pub(crate) fn is_unsampled_call(columns: &Columns, at: usize) -> bool {
         && columns.transport(at) != Some(Transport::External)
 }
 
+/// Returns true if a span is a call or a delivery to the handler that is its peer. Only the calls of this system have an
+/// edge.
+pub(super) fn is_addressed_to_peer(kind: SpanKind, transport: Option<Transport>, has_edge: bool) -> bool {
+    match kind {
+        SpanKind::Client | SpanKind::Producer => has_edge && transport != Some(Transport::External),
+        SpanKind::Consumer => transport == Some(Transport::Queue),
+        SpanKind::Server | SpanKind::Internal => false,
+    }
+}
+
+/// Returns true if the callee may have no span of its own: the call or delivery has failed, or is not sampled.
+pub(crate) fn counts_for_callee(columns: &Columns, at: usize) -> bool {
+    let is_addressed =
+        is_addressed_to_peer(columns.kind(at), columns.transport(at), columns.edge[at] != NONE);
+    (is_addressed && columns.has_failed(at)) || is_unsampled_call(columns, at)
+}
+
 /// Columns of a trace. Names and other strings are indices in `strings`, or [`NONE`].
 #[derive(Debug, Clone)]
 pub struct SpanColumns {

@@ -15,6 +15,7 @@ use cleave_protocol::{
 };
 
 use super::block::{Head, StringIds, flag};
+use super::span_columns::is_addressed_to_peer;
 
 /// The attribute of the status in OpenTracing, and in OpenTelemetry before its HTTP conventions became stable.
 const LEGACY_HTTP_STATUS_CODE: &str = "http.status_code";
@@ -32,6 +33,7 @@ pub(crate) struct SpanFacts<'a> {
     /// Span id of the parent, or 0.
     pub(crate) parent: u64,
     pub(crate) kind: SpanKind,
+    transport: Option<Transport>,
     pub(crate) string_ids: StringIds,
     pub(crate) name: &'a str,
     pub(crate) start_unix_ns: u64,
@@ -116,6 +118,7 @@ impl<'a> SpanFacts<'a> {
             id: span.span_id.0,
             parent: span.parent_id.map_or(0, |id| id.0),
             kind: span.kind,
+            transport: span.transport,
             string_ids: numbers,
             name: &span.name,
             start_unix_ns: span.start_unix_ns,
@@ -145,6 +148,7 @@ impl<'a> SpanFacts<'a> {
             id: head.id[at],
             parent: head.parent[at],
             kind: head.kind(at),
+            transport: head.transport(at),
             string_ids: head.string_ids(at),
             name: head.names[head.name[at] as usize],
             start_unix_ns: head.start_ns[at],
@@ -168,14 +172,17 @@ impl<'a> SpanFacts<'a> {
         self.root_rank() == RootRank::Child
     }
 
-    /// Returns true for the only span of a call whose trace is not sampled. It counts for its callee too.
-    fn stands_for_callee(&self) -> bool {
+    /// Returns true if the callee may have no span of its own: the call or delivery has failed, or is not sampled.
+    fn counts_for_callee(&self) -> bool {
         let ids = self.string_ids;
-        self.kind == SpanKind::Client
+        let is_failed_call =
+            self.has_failed && is_addressed_to_peer(self.kind, self.transport, ids.edge != 0);
+        let is_unsampled_call = self.kind == SpanKind::Client
             && !self.is_sampled
             && ids.edge != 0
-            && ids.peer != 0
-            && (self.is_marked_unsampled || ids.placement == 0)
+            && (self.is_marked_unsampled || ids.placement == 0);
+
+        ids.peer != 0 && (is_failed_call || is_unsampled_call)
     }
 
     fn root_rank(&self) -> RootRank {
@@ -241,7 +248,7 @@ impl Summary {
         self.add_outcome(facts);
         insert_sorted(&mut self.nodes, facts.string_ids.node);
         insert_sorted(&mut self.handlers, facts.string_ids.handler);
-        if facts.stands_for_callee() {
+        if facts.counts_for_callee() {
             insert_sorted(&mut self.handlers, facts.string_ids.peer);
         }
         if facts.string_ids.edge != 0 {

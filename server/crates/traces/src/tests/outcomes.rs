@@ -1,8 +1,9 @@
 //! Tests of outcomes in the store and its views, and of the search by the start of an id.
 
+use cleave_call::telemetry::fields;
 use cleave_protocol::api::rows::RowsQuery;
 use cleave_protocol::span::{UNSAMPLED, Value};
-use cleave_protocol::{Outcome, SpanKind};
+use cleave_protocol::{Outcome, SpanKind, Transport};
 
 use super::*;
 
@@ -36,6 +37,58 @@ async fn outcomes_survive_a_restart_and_later_spans() {
     let row = rows.unwrap().unwrap().rows.swap_remove(1);
     assert_eq!(row.outcome, Outcome::Retried);
     assert_eq!(row.reason.unwrap(), "trapped: it divided by zero");
+}
+
+#[tokio::test]
+async fn failed_call_or_delivery_is_found_by_its_callee() {
+    let to_email = |trace, kind, transport| {
+        let mut made = with_edge(call(trace, 2), "cart -> shop:email/email");
+        made.attributes
+            .push((fields::PLACEMENT.into(), Value::Text("apart".into())));
+        Span {
+            kind,
+            transport: Some(transport),
+            peer: Some(handler("email")),
+            stages: None,
+            ..made
+        }
+    };
+    let refused = |span| with_outcome(failed(span), Outcome::Refused);
+    let harness = Harness::new().await;
+    harness
+        .store(vec![
+            refused(to_email(1, SpanKind::Client, Transport::Quic)),
+            refused(to_email(2, SpanKind::Client, Transport::Queue)),
+            refused(to_email(3, SpanKind::Consumer, Transport::Queue)),
+            // The peer of a server span is its caller, and a stored message has a trace of its own.
+            failed(to_email(4, SpanKind::Server, Transport::Quic)),
+            to_email(5, SpanKind::Client, Transport::Queue),
+        ])
+        .await;
+
+    // The summaries are made again from the stored blocks.
+    let harness = harness.reopen(Retention::default().bytes).await;
+    harness
+        .store(Vec::from_iter((1..=5).map(|trace| span(trace, 1, None))))
+        .await;
+
+    let by_filter = TraceQuery {
+        handler: Some(handler("email")),
+        ..TraceQuery::default()
+    };
+    let by_query = TraceQuery {
+        q: Some("{ handler = email && status = error }".to_owned()),
+        ..TraceQuery::default()
+    };
+    for query in [by_filter, by_query] {
+        let mut found = harness.list(query).await;
+        found.sort_unstable();
+        assert_eq!(found, [1, 2, 3]);
+    }
+    assert_eq!(
+        harness.get(1).await.summary.handlers,
+        [handler("cart"), handler("email")]
+    );
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use super::pattern::Pattern;
 use crate::query::field::{KINDS, OUTCOMES, STATUSES};
 use crate::query::{Column, Field, Literal, Op};
 use crate::store::block::{Details, PackedValue, Record, flag};
-use crate::store::span_columns::{NONE, SpanColumns, is_unsampled_call};
+use crate::store::span_columns::{NONE, SpanColumns, counts_for_callee};
 
 /// A prepared text comparison. A letter matches its percent-encoded form.
 #[derive(Debug, Clone)]
@@ -101,7 +101,7 @@ pub(super) fn compare_trace(
 pub(super) enum ColumnTest {
     /// Result for each string index. The last entry is for a missing string.
     Strings(fn(&SpanColumns) -> &[u32], Vec<bool>),
-    /// Result for each string index. The only span of an unsampled call counts for its callee too.
+    /// Result for each string index. A failed or unsampled call counts for its callee too.
     HandlerOrCallee(Vec<bool>),
     Duration(Op, u64),
     /// Result for each status.
@@ -182,7 +182,7 @@ impl ColumnTest {
             }
             Self::HandlerOrCallee(hits) => {
                 let is_hit = |string: u32| hits.get(string as usize) == Some(&true);
-                is_hit(columns.handler[at]) || (is_hit(columns.peer[at]) && is_unsampled_call(columns, at))
+                is_hit(columns.handler[at]) || (is_hit(columns.peer[at]) && counts_for_callee(columns, at))
             }
             Self::Duration(op, ns) => op.holds(Some(columns.duration_ns[at].cmp(ns))),
             Self::Status(hits) => hits[usize::from(columns.status(at)).min(2)],
