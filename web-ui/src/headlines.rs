@@ -89,6 +89,31 @@ pub fn without_issues(handlers: &[Handler], nodes: &[Node]) -> (&'static str, &'
     }
 }
 
+/// The pages that show why calls to a handler have not succeeded.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct FailurePages {
+    pub has_traces: bool,
+    /// A delivery in which nothing ran usually has no trace. Its queue has the reason.
+    pub has_queues: bool,
+}
+
+impl FailurePages {
+    pub fn of<'e>(callee: &HandlerName, edges: impl IntoIterator<Item = &'e Edge>) -> Self {
+        let mut pages = Self::default();
+        for edge in edges.into_iter().filter(|edge| edge.callee == *callee) {
+            for (outcome, _) in edge.errors_by_outcome.present() {
+                let has_not_run = matches!(outcome, Outcome::Refused | Outcome::Stopped);
+                if has_not_run && edge.caller == HandlerName::queue() {
+                    pages.has_queues = true;
+                } else {
+                    pages.has_traces = true;
+                }
+            }
+        }
+        pages
+    }
+}
+
 /// Returns the problem of a callee if calls to it fail.
 fn failing_calls(name: &HandlerName, edges: &[Edge]) -> Option<HealthIssue> {
     // A stored call counts when it is delivered.
@@ -418,6 +443,28 @@ pub(crate) mod tests {
             found[0].sentence,
             "Of its 30 calls/s, 20 % were refused, and 10 % were retried."
         );
+    }
+
+    #[test]
+    fn problem_leads_only_to_pages_that_show_its_errors() {
+        let pages = |caller: HandlerName, errors: [u64; 4]| {
+            let own = Edge {
+                caller,
+                errors_by_outcome: errors.into(),
+                ..edge("email", 1.0, 1.0)
+            };
+            let other = Edge {
+                errors_by_outcome: [1, 1, 1, 1].into(),
+                ..edge("cart", 1.0, 1.0)
+            };
+            let pages = FailurePages::of(&own.callee, [&own, &other]);
+            (pages.has_traces, pages.has_queues)
+        };
+
+        assert_eq!(pages(HandlerName::ingress(), [0, 0, 0, 0]), (false, false));
+        assert_eq!(pages(HandlerName::ingress(), [0, 3, 0, 0]), (true, false));
+        assert_eq!(pages(HandlerName::queue(), [0, 3, 2, 0]), (false, true));
+        assert_eq!(pages(HandlerName::queue(), [1, 0, 2, 0]), (true, true));
     }
 
     #[test]

@@ -19,7 +19,7 @@ use crate::app::live::{FetchState, Live, fetch_into, fetch_repeatedly, store_res
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::pages::traces::{COLUMNS, summary_row};
 use crate::app::{api, shell, while_shown};
-use crate::headlines::{self, HealthIssue};
+use crate::headlines::{self, FailurePages, HealthIssue};
 use crate::map::history;
 use crate::route::Route;
 
@@ -107,7 +107,7 @@ pub fn health_card(live: Live, issues: Memo<Vec<HealthIssue>>) -> AnyView {
     view! {
         <section class="card" aria-live="polite">
             {move || is_healthy.get().then(|| no_issues(live))}
-            <For each=keys key=Clone::clone children=move |(handler, is_failing)| health_issue(issues, handler, is_failing) />
+            <For each=keys key=Clone::clone children=move |(handler, is_failing)| health_issue(live, issues, handler, is_failing) />
             {move || failing.get().map(|text| view! {
                 <div class="ailment" data-failing-requests=""><h2 class="bad">"Requests are not served"</h2><p class="small soft">{text}</p></div>
             })}
@@ -137,14 +137,30 @@ fn poll_concerns(issues: Memo<Vec<HealthIssue>>) -> Memo<Vec<Concern>> {
 }
 
 /// Returns the problem of a handler. Its figures are updated in place.
-fn health_issue(issues: Memo<Vec<HealthIssue>>, handler: HandlerName, is_failing: bool) -> AnyView {
+fn health_issue(
+    live: Live,
+    issues: Memo<Vec<HealthIssue>>,
+    handler: HandlerName,
+    is_failing: bool,
+) -> AnyView {
     let name = handler.to_string();
     let failed = Route::Traces(TraceQuery {
         status: Some("error".to_owned()),
         ..Subject::Handler(handler.clone()).trace_query()
     });
-    let traces =
-        is_failing.then(|| view! { <a class="btn small" href=failed.path()>"Traces with errors"</a> });
+    let callee = handler.clone();
+    let pages = Memo::new(move |_| {
+        live.edges
+            .map_or_default(|all| FailurePages::of(&callee, all.iter()))
+    });
+    let traces = move || {
+        (is_failing && pages.get().has_traces)
+            .then(|| view! { <a class="btn small" href=failed.path()>"Traces with errors"</a> })
+    };
+    let queues = move || {
+        (is_failing && pages.get().has_queues)
+            .then(|| view! { <a class="btn small" href=Route::Queues.path()>"Queues"</a> })
+    };
     let page = (!handler.is_external())
         .then(|| Route::Handler(handler.clone()).path())
         .map(|href| view! { <a class="btn small" href=href>"Handler"</a> });
@@ -156,7 +172,7 @@ fn health_issue(issues: Memo<Vec<HealthIssue>>, handler: HandlerName, is_failing
         <div class="ailment" data-ailment=name>
             <h2 class=if is_failing { "bad" } else { "warn" }>{title}</h2>
             <p class="small soft">{prose::changing(sentence)}</p>
-            <p class="buttons">{traces}{page}</p>
+            <p class="buttons">{traces}{queues}{page}</p>
         </div>
     }
     .into_any()
