@@ -110,14 +110,20 @@ pub fn time_of_day(unix_ms: u64, offset_min: i64) -> String {
     )
 }
 
-/// Formats a moment as precisely as its age requires: `14:02:31`, `14:02:31.5`, `22 Nov 14:02`.
+/// Formats a moment like [`timestamp`], but a full second without its fraction: `14:02:31`.
 pub fn moment(unix_ms: u64, now_ms: u64, offset_min: i64) -> String {
+    let text = timestamp(unix_ms, now_ms, offset_min);
+    text.strip_suffix(".000").unwrap_or(&text).to_owned()
+}
+
+/// Formats the time of an event as precisely as its age requires: `14:02:31.500`, `22 Nov 14:02:31`.
+pub fn timestamp(unix_ms: u64, now_ms: u64, offset_min: i64) -> String {
     let local = |ms: u64| ms as i64 + offset_min * 60_000;
     let time = time_of_day(unix_ms, offset_min);
     let day = local(unix_ms).div_euclid(86_400_000);
     let today = local(now_ms).div_euclid(86_400_000);
     if day == today {
-        return time.trim_end_matches('0').trim_end_matches('.').to_owned();
+        return time;
     }
     let Date { year, month, day } = date(day);
     let year = if year == date(today).year { String::new() } else { format!(" {year}") };
@@ -308,7 +314,11 @@ mod tests {
     fn moments_of_other_days_have_their_date() {
         let now = 1_790_000_000_000;
         assert_eq!(moment(now, now, 0), "14:13:20");
-        assert_eq!(moment(now + 500, now, 0), "14:13:20.5");
+        assert_eq!(moment(now + 500, now, 0), "14:13:20.500");
+        assert_eq!(
+            [0, 500, 510, 511].map(|ms| timestamp(now + ms, now, 0)),
+            ["14:13:20.000", "14:13:20.500", "14:13:20.510", "14:13:20.511"]
+        );
         assert_eq!(moment(now - 800_000, now, 0), "14:00:00");
         assert_eq!(moment(now - 800_000, now, 60), "15:00:00");
         assert_eq!(moment(now - 86_400_000, now, 0), "20 Sep 14:13:20");

@@ -8,7 +8,7 @@
 mod tests;
 
 use cleave_protocol::api::heatmap::{Heatmap, HeatmapCell, TIME_STEPS_MS};
-use cleave_protocol::api::search::SearchSummary;
+use cleave_protocol::api::search::{SearchCoverage, SearchSummary};
 use cleave_protocol::api::traces::TraceQuery;
 
 use crate::filters::TimeContext;
@@ -247,7 +247,8 @@ pub fn time_ticks(heatmap: &Heatmap, most: usize, offset_min: i64) -> Vec<(u64, 
 /// has the whole date, and longer labels would overlap.
 pub fn time_tick_label(unix_ms: u64, heatmap: &Heatmap, here: TimeContext) -> String {
     let span = column_start_ms(heatmap, heatmap.columns).saturating_sub(heatmap.from_unix_ms);
-    let mut text = format::moment(unix_ms, unix_ms, here.offset_min);
+    let time = format::time_of_day(unix_ms, here.offset_min);
+    let mut text = time.trim_end_matches('0').trim_end_matches('.').to_owned();
     if span > DAY_MS {
         text = format!("{} {text}", format::day_and_month(unix_ms, here.offset_min));
     }
@@ -261,7 +262,13 @@ pub fn time_tick_label(unix_ms: u64, heatmap: &Heatmap, here: TimeContext) -> St
 
 /// Summarizes a search, and names the traces that its heat map lacks.
 pub fn sentence(summary: &SearchSummary, heatmap: &Heatmap, here: TimeContext) -> String {
-    let text = summary.sentence(|ms| format::moment(ms, here.now_ms, here.offset_min));
+    // An empty result does not tell whether other traces are stored.
+    let text = match (summary.traces, summary.coverage) {
+        (0, SearchCoverage::Searching) => "No traces found so far. Older ones are being searched.".to_owned(),
+        (0, _) => "No traces found.".to_owned(),
+        _ => summary.sentence(|ms| format::moment(ms, here.now_ms, here.offset_min)),
+    };
+
     match heatmap.outside {
         0 => text,
         outside => format!(

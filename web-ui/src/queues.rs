@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::handlers::{Handler, HandlerState};
 use cleave_protocol::api::queues::{Engine, Queue, ReplayRequest, Subscriber, Topic};
-use cleave_protocol::{HandlerName, QueueName};
+use cleave_protocol::{ErrorCounts, HandlerName, Outcome, QueueName};
 
 use crate::{format, headlines};
 
@@ -232,6 +232,22 @@ pub fn weak_engines(list: &[Queue]) -> Vec<(&Engine, Vec<&str>)> {
     found
 }
 
+/// Lists the attempts that have not succeeded by their outcome: `3 failed, 11 refused, 1 returned an error`.
+pub fn unsuccessful_attempts(queue: &Queue) -> String {
+    let errors = ErrorCounts {
+        // The queue counts a returned error as a failed attempt too.
+        failed: queue.failed_attempts.saturating_sub(queue.returned_errors),
+        refused: queue.refused_attempts,
+        stopped: queue.stopped_attempts,
+        retried: 0,
+    };
+    let returned = (queue.returned_errors > 0).then_some((Outcome::ReturnedError, queue.returned_errors));
+    let named = |(outcome, number): (Outcome, u64)| format!("{} {}", format::count(number), outcome.label());
+    let parts = Vec::from_iter(errors.present().chain(returned).map(named));
+
+    if parts.is_empty() { "0".to_owned() } else { parts.join(", ") }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -271,11 +287,34 @@ mod tests {
     }
 
     #[test]
+    fn unsuccessful_attempts_name_each_outcome_that_has_occurred_once() {
+        let describe = |[
+            failed_attempts,
+            returned_errors,
+            refused_attempts,
+            stopped_attempts,
+        ]: [u64; 4]| {
+            unsuccessful_attempts(&Queue {
+                failed_attempts,
+                returned_errors,
+                refused_attempts,
+                stopped_attempts,
+                ..queue("mail")
+            })
+        };
+
+        assert_eq!(describe([0, 0, 0, 0]), "0");
+        assert_eq!(describe([0, 0, 11, 6]), "11 refused, 6 stopped");
+        assert_eq!(describe([1, 1, 0, 0]), "1 returned an error");
+        assert_eq!(describe([3, 1, 0, 2]), "2 failed, 2 stopped, 1 returned an error");
+    }
+
+    #[test]
     fn queue_whose_deliveries_fail_says_why() {
         let mut failing = queue("mail");
         failing.last_failure = Some(cleave_protocol::api::queues::DeliveryFailure {
             ended_unix_ms: 0,
-            outcome: cleave_protocol::Outcome::Refused,
+            outcome: Outcome::Refused,
             error: cleave_protocol::api::queues::LastError {
                 code: "overloaded".to_owned(),
                 message: "it is busy".to_owned(),

@@ -160,7 +160,7 @@ fn queue_and_edge_count_the_same_outcomes_and_none_for_a_restart() {
 
     send(&home, "returns", "!");
     let queue = home.wait_queue("returns", |queue| queue.last_failure.is_some());
-    assert_eq!(queue.unsuccessful_attempts(), "1 (1 returned an error)");
+    assert_eq!((queue.failed_attempts, queue.returned_errors), (1, 1));
     wait_deliveries(&home, |edge| {
         let traces = edge.period_returned_errors.map(|found| found.traces);
         (edge.returned_errors, traces) == (1, Some(1))
@@ -175,7 +175,7 @@ fn queue_and_edge_count_the_same_outcomes_and_none_for_a_restart() {
         let queue = home.api.fetch(&endpoints::QUEUE.at("orders")).queue;
         let stopped = queue.stopped_attempts;
         edge.errors_by_outcome == ErrorCounts::from([0, 0, stopped, 0])
-            && queue.unsuccessful_attempts() == format!("0, and {stopped} stopped")
+            && (queue.failed_attempts, queue.refused_attempts) == (0, 0)
     });
     assert!(run(&home, "queue ls").contains("STOPPED"));
 
@@ -186,8 +186,6 @@ fn queue_and_edge_count_the_same_outcomes_and_none_for_a_restart() {
     run(&home, "queue resume orders");
     home.restart();
     let queue = home.wait_queue("orders", |queue| queue.done == 1);
-    assert_eq!(
-        (queue.unsuccessful_attempts().as_str(), queue.last_failure),
-        ("0", None)
-    );
+    let unsuccessful = queue.failed_attempts + queue.refused_attempts + queue.stopped_attempts;
+    assert_eq!((unsuccessful, queue.last_failure), (0, None));
 }

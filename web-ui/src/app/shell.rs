@@ -142,6 +142,12 @@ pub fn moment(unix_ms: u64) -> String {
     format::moment(unix_ms, here.now_ms, here.offset_min)
 }
 
+/// Formats the time of an event, so that those of one day have the same length.
+pub fn timestamp(unix_ms: u64) -> String {
+    let here = time_context();
+    format::timestamp(unix_ms, here.now_ms, here.offset_min)
+}
+
 pub fn set_title(text: &str) {
     document().set_title(&format!("{text} · Cleave"));
 }

@@ -2,7 +2,6 @@
 
 use super::*;
 use cleave_protocol::TraceId;
-use cleave_protocol::api::search::SearchCoverage;
 
 const PLOT: Plot = Plot {
     left: 50.0,
@@ -288,5 +287,18 @@ fn describes_heatmap_as_text_and_table() {
         (8, 7)
     );
     assert_eq!((slices[0].failed, slices[0].median_ns.0), (1, 1_000_000));
-    assert!(sentence(&SearchSummary::default(), &Heatmap::default(), HERE).starts_with("No traces yet"));
+}
+
+#[test]
+fn empty_result_does_not_say_that_the_store_is_empty() {
+    let describe = |coverage| {
+        let summary = SearchSummary {
+            coverage,
+            ..SearchSummary::default()
+        };
+        sentence(&summary, &Heatmap::default(), HERE)
+    };
+
+    assert_eq!(describe(SearchCoverage::Complete), "No traces found.");
+    assert!(describe(SearchCoverage::Searching).starts_with("No traces found so far."));
 }

@@ -18,7 +18,7 @@ use leptos::prelude::*;
 
 use self::changes::Changes;
 use self::control::Panel;
-use super::queues::{expected_wait, failures, find, obstacle, oldest};
+use super::queues::{expected_wait, find, obstacle, oldest};
 use crate::app::components::{async_state, badges, prose};
 use crate::app::live::{Live, live};
 use crate::app::optional::OptionalSignal;
@@ -139,7 +139,7 @@ fn facts(queue: Memo<Option<Queue>>) -> AnyView {
             {fact("out", |queue| format::rate(queue.done_rate_per_s))}
             <div class:warn=is_waiting_long><dt>"oldest message waits"</dt><dd class="num-left">{text(oldest)}</dd></div>
             {fact("expected wait", expected_wait)}
-            {fact("failed attempts", failures)}
+            {fact("unsuccessful attempts", queues::unsuccessful_attempts)}
             {fact("maximum", |queue| format::plural(queue.messages_max, "message", "messages"))}
             {move || has_topic.get().then(|| fact("topic", topic_text))}
             {move || engine.get().map(|engine| engine_facts(&engine))}

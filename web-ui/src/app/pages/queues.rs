@@ -40,9 +40,9 @@ const COLUMNS: [Column<'static>; 11] = [
     Column::new("out", "num", "Messages processed per second in the last 10 s."),
     Column::new("done", "num wide", "Messages processed since Cleave started."),
     Column::new(
-        "failed attempts",
+        "unsuccessful attempts",
         "num wide",
-        "Attempts that failed since Cleave started. One message can fail several times. In a refused or stopped attempt, the handler did not run.",
+        "Attempts that have not succeeded since Cleave started. One message can fail several times. In a refused or stopped attempt, the handler did not run.",
     ),
     Column::new(
         "oldest",
@@ -163,7 +163,7 @@ fn row(live: Live, name: QueueName) -> AnyView {
             <td class="num">{text(|queue| format::rate(queue.enqueue_rate_per_s))}</td>
             <td class="num">{text(|queue| format::rate(queue.done_rate_per_s))}</td>
             <td class="num wide">{text(|queue| format::count(queue.done))}</td>
-            <td class="num wide">{text(failures)}</td>
+            <td class="num wide">{text(queues::unsuccessful_attempts)}</td>
             <td class="num wide" class:warn=is(queues::is_waiting_long)>{text(oldest)}</td>
             <td class="num wide">{text(expected_wait)}</td>
         </tr>
@@ -188,11 +188,6 @@ fn origin(queue: &Queue) -> String {
 /// Returns the age of the oldest message that is neither done nor dead.
 pub fn oldest(queue: &Queue) -> String {
     queue.figure(queue.oldest_ms.map_or_else(|| "–".to_owned(), format::age))
-}
-
-/// Returns the number of failed attempts, and those of refused and stopped ones if there are any.
-pub fn failures(queue: &Queue) -> String {
-    queue.unsuccessful_attempts()
 }
 
 /// Returns the estimated wait of a new message.

@@ -108,5 +108,5 @@ pub fn trace_link(link: Option<Link>, label: &'static str) -> AnyView {
 
 /// Formats a time of a message.
 pub fn moment(unix_ms: i64) -> String {
-    shell::moment(u64::try_from(unix_ms).unwrap_or_default())
+    shell::timestamp(u64::try_from(unix_ms).unwrap_or_default())
 }
