@@ -159,6 +159,10 @@ impl Events {
                 return Err(self.redact(error));
             }
             tokio::time::sleep_until(next.into()).await;
+            // After a late wake-up, the router would name only the deadline, and not why nothing ran.
+            if Instant::now() >= deadline {
+                return Err(self.redact(error));
+            }
         }
     }
 
