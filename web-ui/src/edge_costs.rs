@@ -157,10 +157,32 @@ pub fn coverage(costs: &EdgeCosts, period: Period) -> String {
              {requests} of this placement. Calls and sizes: since the start."
         ),
         Period::Last(_) | Period::Between(..) => format!(
-            "Latencies, steps and shares: {calls} in {requests} of this period, with the transport of that time. \
-             Rates: its part within the last hour. Calls and sizes: since the start."
+            "Latencies, steps and shares: the newest {calls} in {requests} of this period, with the transport of that \
+             time. Errors: all of its stored traces. Rates: its part since the start, within the last hour. Calls and \
+             sizes: since the start."
         ),
     }
+}
+
+/// Returns the text in place of the table while its report is computed.
+pub fn loading_text(period: Period) -> &'static str {
+    match period {
+        Period::Newest => "Loading the newest requests …",
+        Period::Last(_) | Period::Between(..) => "Loading the stored traces of this period …",
+    }
+}
+
+/// Returns the title of a report without edges.
+pub fn empty_title(period: Period) -> &'static str {
+    match period {
+        Period::Newest => "No calls yet",
+        Period::Last(_) | Period::Between(..) => "No stored calls in this period",
+    }
+}
+
+/// Formats a figure of the counters. An edge that only the traces of a period know has none.
+pub fn counted(edge: &EdgeCost, figure: fn(&EdgeCost) -> String) -> String {
+    if edge.calls == 0 { "–".to_owned() } else { figure(edge) }
 }
 
 /// Describes the calls to a database or a server, in the requests that have any.
@@ -291,11 +313,24 @@ pub fn outcomes(edge: &EdgeCost) -> impl Iterator<Item = (Outcome, u64)> {
 pub fn failures(edge: &EdgeCost) -> Option<String> {
     let mut searches = edge.period_failures.iter().chain(&edge.period_returned_errors);
     let is_cut = searches.any(|found| found.is_cut);
-    let parts = Vec::from_iter(outcomes(edge).map(|(outcome, count)| match edge.period_failures {
+    let mut parts = Vec::from_iter(outcomes(edge).map(|(outcome, count)| match edge.period_failures {
         None => format!("{} {}", format::count(count), outcome.label()),
         Some(_) => traces_with(outcome, count, is_cut),
     }));
+    if is_cut && parts.is_empty() {
+        parts.push("errors not known: choose a shorter period".to_owned());
+    }
+    parts.extend(untraced_attempts(edge));
     (!parts.is_empty()).then(|| parts.join(", "))
+}
+
+/// Describes the attempts of a queue that have not reached their handler. They have no traces, so no period can count them.
+fn untraced_attempts(edge: &EdgeCost) -> impl Iterator<Item = String> {
+    let is_shown = edge.is_delivery() && edge.period_failures.is_some();
+    let attempts = edge.errors_by_outcome.present();
+    attempts
+        .filter(move |(outcome, _)| is_shown && matches!(outcome, Outcome::Refused | Outcome::Stopped))
+        .map(|(outcome, count)| format!("{} {} since the start", format::count(count), outcome.label()))
 }
 
 /// Describes the result of a search for an outcome: `2 refused traces`.
@@ -311,7 +346,7 @@ pub fn traces_with(outcome: Outcome, traces: u64, is_cut: bool) -> String {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use cleave_protocol::api::edge_costs::CostSample;
+    use cleave_protocol::api::edge_costs::{CostSample, FailedTraces};
     use cleave_protocol::span::CalleeStages;
     use cleave_protocol::{InterfaceName, TransportChoice};
 
@@ -399,6 +434,31 @@ pub(crate) mod tests {
         };
         assert_eq!(shown("queue").unwrap(), "12 stopped, 3 returned an error");
         assert_eq!(shown("checkout").unwrap(), "12 stopped");
+    }
+
+    #[test]
+    fn period_does_not_hide_errors_that_it_cannot_count() {
+        let shown = |caller, is_cut| {
+            failures(&EdgeCost {
+                period_failures: Some(FailedTraces { traces: 0, is_cut }),
+                errors_by_outcome: ErrorCounts::from([0, 0, 12, 0]),
+                ..edge(caller, "email", Transport::Direct, 0)
+            })
+        };
+        assert_eq!(shown("checkout", false), None);
+        assert!(shown("checkout", true).unwrap().starts_with("errors not known"));
+        assert_eq!(shown("queue", false).unwrap(), "12 stopped since the start");
+    }
+
+    #[test]
+    fn period_has_its_own_texts_while_loading_and_without_calls() {
+        assert!(loading_text(Period::Last(15)).starts_with("Loading the stored traces"));
+        assert_eq!(empty_title(Period::Last(15)), "No stored calls in this period");
+
+        let mut edge = edge("queue", "email", Transport::Direct, 0);
+        assert_eq!(counted(&edge, |edge| edge.calls.to_string()), "100");
+        edge.calls = 0;
+        assert_eq!(counted(&edge, |edge| edge.calls.to_string()), "–");
     }
 
     #[test]

@@ -41,9 +41,16 @@ impl EdgeId {
 
     /// Returns true for any spelling of this edge.
     pub fn is_named(&self, text: &str) -> bool {
-        let edge = [KnownEdge::new(&self.caller, Some(&self.callee), &self.interface)];
-        text.parse::<EdgePattern>()
-            .is_ok_and(|pattern| !pattern.select(&edge).is_empty())
+        let Ok(pattern) = text.parse::<EdgePattern>() else {
+            return false;
+        };
+
+        // An edge that only traces know has no version, and stands for all of them.
+        let named = pattern.name().map(|name| name.interface);
+        let named = named.filter(|named| named.unversioned() == self.interface.as_str());
+        let interface = named.as_ref().unwrap_or(&self.interface);
+        let edge = [KnownEdge::new(&self.caller, Some(&self.callee), interface)];
+        !pattern.select(&edge).is_empty()
     }
 
     fn name(&self) -> String {
@@ -104,6 +111,7 @@ mod tests {
         ];
         assert!(all[0].is_named(&all[0].to_parameter()) && !all[1].is_named(&all[0].to_parameter()));
         assert!(all[2].is_named("api -> app:users/login") && all[2].is_named("api → users"));
+        assert!(id("users", "app:users/login").is_named(&all[2].to_parameter()));
         assert_ne!(all[0].trace_query(), all[1].trace_query());
         let distinctions = all.each_ref().map(|edge| edge.distinction(all.clone()));
         assert_eq!(

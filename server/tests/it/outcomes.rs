@@ -1,5 +1,6 @@
 //! Every outcome is the same in all views of the API and on the command line, together and apart.
 
+mod periods;
 mod stopped;
 mod views;
 

@@ -82,6 +82,14 @@ impl From<&Edge> for EdgeKey {
     }
 }
 
+/// Returns true if calls to this interface make an edge. Nodes load the settings of a handler and pass on its output, so
+/// these calls are not its own.
+pub fn is_counted(interface: &InterfaceName) -> bool {
+    [settings::INTERFACE, program::OUTPUT_INTERFACE]
+        .iter()
+        .all(|of_node| of_node.split('@').next() != Some(interface.unversioned()))
+}
+
 /// Latencies in ns with their counts, ascending. Each value is within 1.6 % of the latencies that it represents.
 pub type Latencies = Vec<(u64, u64)>;
 
@@ -152,8 +160,7 @@ impl Edges {
         if let Some(counters) = self.counters.read().get(key) {
             return Arc::clone(counters);
         }
-        // Nodes load the settings of a handler and pass on its output, so these calls are not its own.
-        if [settings::INTERFACE, program::OUTPUT_INTERFACE].contains(&key.interface.as_str()) {
+        if !is_counted(&key.interface) {
             return Arc::new(EdgeCounters::new());
         }
         let mut all = self.counters.write();

@@ -72,6 +72,7 @@ pub use view::edge_costs::{cost_report, cost_report_for_period};
 use view::external_edges::ExternalSumCache;
 pub use view::external_traces::ExternalTraces;
 pub use view::full_trace::{FULL_TRACE_SPANS_MAX, FullTrace};
+pub use view::period_edges::TracedEdge;
 pub use view::request_samples::RequestSample;
 use view::request_samples::SampleCache;
 use view::rows::LayoutCache;

@@ -15,6 +15,7 @@ pub(super) mod full_trace;
 pub(super) mod heatmap;
 pub(super) mod log_records;
 pub(super) mod overview;
+pub(super) mod period_edges;
 pub(super) mod request_samples;
 pub(super) mod rows;
 mod search_result;

@@ -40,8 +40,8 @@ const COLUMNS: [Column<'static>; 11] = [
     Column::new(
         "rate",
         "num",
-        "Calls per second in the last 10 s, or in the part of a chosen period that lies within the last \
-         hour.",
+        "Calls per second in the last 10 s, or in the part of a chosen period since Cleave started, within \
+         the last hour.",
     ),
     Column::new(
         "calls",
@@ -209,7 +209,7 @@ pub fn page() -> AnyView {
     let data = move || {
         (move || if is_empty.get() {
             async_state::empty(
-                "No calls yet",
+                edge_costs::empty_title(period.get()),
                 "Edges appear as soon as one handler calls another. Send your application a request, or run a load test.",
                 "cleave load --duration 10s",
             )
@@ -217,6 +217,11 @@ pub fn page() -> AnyView {
             edges.hold.frame(table(edges))
         })
         .into_any()
+    };
+    let loading = move || {
+        let is_loading = edges.costs.with(FetchState::is_loading);
+        let text = edge_costs::loading_text(period.get());
+        is_loading.then(|| view! { <p class="soft costs-loading">{text}</p> })
     };
     let chosen = address.bind(
         |address| address.period,
@@ -227,6 +232,7 @@ pub fn page() -> AnyView {
         {period_fields::fields(chosen, "Newest requests")}
         {missing_edge(edges)}
         <section class="card flush costs-card" hidden=is_external>
+            {loading}
             {async_state::single(edges.costs, move || fetch_costs(edges.costs, period), data)}
         </section>
         {external::card(external, period)}
@@ -344,6 +350,8 @@ impl EdgesState {
             return ().into_any();
         };
         let text = move |cell: fn(&EdgeCost) -> String| move || edge.map(cell);
+        let counted =
+            move |cell: fn(&EdgeCost) -> String| move || edge.map(|edge| edge_costs::counted(edge, cell));
         let rate = move || {
             edge.map(|edge| {
                 let rate = edge_costs::rate_per_s(edge, self.period.get());
@@ -381,8 +389,8 @@ impl EdgesState {
                         <span class="small bad" hidden=move || failures().is_none()>{failures}</span>
                     </td>
                     <td class="num">{rate}</td>
-                    <td class="num wide">{text(|edge| format::count(edge.calls))}</td>
-                    <td class="num wider faint">{text(|edge| format!("{} / {}", format::size(edge.call_bytes), format::size(edge.reply_bytes)))}</td>
+                    <td class="num wide">{counted(|edge| format::count(edge.calls))}</td>
+                    <td class="num wider faint">{counted(|edge| format!("{} / {}", format::size(edge.call_bytes), format::size(edge.reply_bytes)))}</td>
                     <td class="wide stages">{move || edge.map(|edge| bar(edge, longest.get()))}</td>
                     <td class="num wide">{move || format::latency(percentiles().p50_ns)}</td>
                     <td class="num wide">{move || format::latency(percentiles().p99_ns)}</td>

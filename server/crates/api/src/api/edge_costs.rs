@@ -1,18 +1,18 @@
 //! `edges/costs`: the cost report of all edges. The report of the newest requests is cached for all clients.
 
+mod period;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
 use cleave_ingress::blocking::run_blocking;
-use cleave_protocol::api::edge_costs::{EdgeCosts, EdgeCostsQuery, FailedTraces};
+use cleave_protocol::api::edge_costs::{EdgeCosts, EdgeCostsQuery};
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::external_edges::ExternalEdgesQuery;
-use cleave_protocol::api::traces::TraceQuery;
-use cleave_protocol::{ErrorCounts, HandlerName, Outcome, edge_name};
-use cleave_router::edges::EdgeKey;
-use cleave_traces::{cost_report, cost_report_for_period};
+use cleave_protocol::{HandlerName, edge_name};
+use cleave_traces::cost_report;
 use tokio::time::Instant;
 
 use super::extract::QueryParams;
@@ -47,7 +47,7 @@ async fn of_handlers(app: &AppState, query: EdgeCostsQuery) -> Result<Arc<EdgeCo
     // One report is computed at a time.
     let mut newest = app.cost_report.lock().await;
     if query != EdgeCostsQuery::default() {
-        return Ok(Arc::new(compute_for_period(app, query).await?));
+        return Ok(Arc::new(period::compute(app, query).await?));
     }
     let placed_ms = app.edges.placed_since_unix_ns().div_ceil(1_000_000);
     let fresh = newest
@@ -66,11 +66,15 @@ async fn compute(context: &Context) -> Result<EdgeCosts, ApiError> {
     let now_unix_ms = context.recorder.clock().now_ms();
     let since_unix_ns = context.edges.placed_since_unix_ns();
     let listed = edge_list(context).await;
-    // Spans are stored in batches. Without this, an edge that was just called would have calls, but no sample.
-    let _ = tokio::time::timeout(WRITER_TIMEOUT, context.traces.wait_for_writer()).await;
+    wait_for_spans(context).await;
     let requests = context.traces.request_samples(search_keys(&listed)).await?;
     let costs = run_blocking(move || cost_report(listed, &requests, since_unix_ns)).await?;
     Ok(EdgeCosts { now_unix_ms, ..costs })
+}
+
+/// Spans are stored in batches. Without this, an edge that was just called would have calls, but no sample.
+async fn wait_for_spans(context: &Context) {
+    let _ = tokio::time::timeout(WRITER_TIMEOUT, context.traces.wait_for_writer()).await;
 }
 
 /// Returns the name of each edge, with its callee if the name alone also stands for other edges. The index of the
@@ -88,44 +92,4 @@ fn search_keys(edges: &[Edge]) -> Vec<(String, Option<HandlerName>)> {
         callees.map(|callee| (name.clone(), callee))
     });
     keys.collect()
-}
-
-async fn count_traces(context: &Context, search: TraceQuery) -> Result<FailedTraces, ApiError> {
-    let counted = TraceQuery {
-        limit: Some(FailedTraces::COUNTED_MAX),
-        ..search
-    };
-    Ok((&context.traces.list(&counted).await?).into())
-}
-
-async fn compute_for_period(context: &Context, query: EdgeCostsQuery) -> Result<EdgeCosts, ApiError> {
-    let listed = edge_list(context).await;
-    let requests = context
-        .traces
-        .requests_of_period(query.since, query.until)
-        .await?;
-    let report = run_blocking(move || cost_report_for_period(listed, &requests));
-    let mut costs = report.await?;
-    for edge in &mut costs.edges {
-        let key = EdgeKey::new(&edge.caller, &edge.callee, &edge.interface);
-        edge.period_rate_per_s = context.edges.rate_between(&key, query.since, query.until);
-
-        let all = count_traces(context, edge.failure_query(None, query.since, query.until)).await?;
-        edge.period_failures = Some(all);
-        if all.traces > 0 {
-            let mut counts = [0; ErrorCounts::OUTCOMES.len()];
-            for (count, outcome) in counts.iter_mut().zip(ErrorCounts::OUTCOMES) {
-                let search = edge.failure_query(Some(outcome), query.since, query.until);
-                *count = u64::from(count_traces(context, search).await?.traces);
-            }
-            edge.period_failures_by_outcome = counts.into();
-        }
-
-        if edge.is_delivery() {
-            let search = edge.failure_query(Some(Outcome::ReturnedError), query.since, query.until);
-            edge.period_returned_errors = Some(count_traces(context, search).await?);
-        }
-    }
-    costs.now_unix_ms = context.recorder.clock().now_ms();
-    Ok(costs)
 }

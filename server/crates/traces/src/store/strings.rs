@@ -137,6 +137,15 @@ impl StringTable {
         self.0.read().edges.get(caller).cloned().unwrap_or_default()
     }
 
+    /// Returns the ids of all edges.
+    pub(crate) fn edge_ids(&self) -> Vec<u32> {
+        let known = self.0.read();
+        let edges = known.edges.values().flatten();
+        edges
+            .filter_map(|edge| known.ids.get(edge.to_string().as_str()).copied())
+            .collect()
+    }
+
     /// Returns the string with this id.
     pub(crate) fn get(&self, id: u32) -> Option<Arc<str>> {
         let known = self.0.read();

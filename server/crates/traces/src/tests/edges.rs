@@ -1,6 +1,6 @@
 //! Tests of edges in queries.
 
-use cleave_protocol::SpanKind;
+use cleave_protocol::{SpanKind, Transport};
 
 use super::*;
 
@@ -52,4 +52,50 @@ async fn edge_finds_only_its_own_calls() {
 
     let error = harness.traces.find(TraceId(1), "edge = cart").await.unwrap_err();
     assert!(error.to_string().contains("write `CALLER -> CALLEE`"), "{error}");
+}
+
+#[tokio::test]
+async fn period_has_the_edges_of_its_traces_with_each_callee() {
+    const HTTP: &str = "cart -> cleave:http/exchange";
+    const MAIL: &str = "checkout -> shop:email/email";
+
+    let harness = Harness::new().await;
+    let now_ms = Clock::system().now_ms();
+    let call = |trace, edge, callee, age_ms: u64| {
+        let start_unix_ns = (now_ms - age_ms) * 1_000_000;
+        let client = Span {
+            start_unix_ns,
+            peer: Some(handler(callee)),
+            transport: Some(Transport::Quic),
+            ..with_edge(span(trace, 1, None), edge)
+        };
+        let server = Span {
+            start_unix_ns,
+            handler: handler(callee),
+            ..span(trace, 2, Some(1))
+        };
+        [client, server]
+    };
+    let calls = [
+        call(1, MAIL, "email", 9_000),
+        call(2, HTTP, "notes", 2_000),
+        call(3, HTTP, "users", 1_000),
+    ];
+    harness.store(calls.into_iter().flatten().collect()).await;
+
+    let middle = Some(now_ms - 5_000);
+    for (since, until, expected) in [
+        (middle, None, vec![(HTTP, "notes"), (HTTP, "users")]),
+        (None, middle, vec![(MAIL, "email")]),
+        (Some(now_ms), None, vec![]),
+    ] {
+        let mut edges = harness.traces.edges_of_period(since, until).await.unwrap();
+        edges.sort_by_key(|edge| edge.callee.clone());
+        let expected = expected.into_iter().map(|(name, callee)| TracedEdge {
+            name: name.parse().unwrap(),
+            callee: handler(callee),
+            transport: Transport::Quic,
+        });
+        assert_eq!(edges, Vec::from_iter(expected));
+    }
 }

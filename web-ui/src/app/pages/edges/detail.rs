@@ -98,7 +98,7 @@ fn stages(edge: &EdgeCost) -> AnyView {
     let Some(sample) = &edge.sample else {
         return view! {
             <p class="soft small">
-                "No call was sampled in this placement or period. Steps come from sampled requests; "
+                "The analysed requests of this placement or period have no such call. Steps come from sampled requests; "
                 <code>"sampling = \"all\""</code> " records all of them."
             </p>
         }

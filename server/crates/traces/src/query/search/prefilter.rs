@@ -75,6 +75,8 @@ fn add_condition(condition: &Condition, prefilter: &mut Prefilter) {
             (Column::Status | Column::RootStatus, Op::Equal, Literal::Keyword("error")) => {
                 prefilter.has_failed = true
             }
+            // Only a failed span has a code, so that even `!=` holds for no other.
+            (Column::Code, _, Literal::Text(_) | Literal::Keyword(_)) => prefilter.has_failed = true,
             (Column::TraceErrors, Op::More, Literal::Int(0..))
             | (Column::TraceErrors, Op::AtLeast, Literal::Int(1..)) => {
                 prefilter.has_failed = true;
@@ -106,6 +108,14 @@ fn ids_beginning_with(digits: &str) -> Option<(TraceId, TraceId)> {
 mod tests {
     use super::*;
 
+    /// An edge of the ingress is in every trace, and a search that reads them all ends before it finds older errors.
+    #[test]
+    fn search_for_an_error_code_reads_only_failed_traces() {
+        for text in ["outcome = failed && code != cancelled", "code = deadline"] {
+            assert!(build_prefilter(&Query::parse(text).unwrap()).has_failed, "{text}");
+        }
+    }
+
     #[test]
     fn prefilter_has_only_necessary_conditions() {
         let of = |text: &str| build_prefilter(&Query::parse(text).unwrap());
@@ -128,6 +138,8 @@ mod tests {
             "handler != a",
             "duration < 5ms",
             "status = ok",
+            "code = nil",
+            "!(code = cancelled)",
             "{ handler = a } || { }",
         ] {
             assert_eq!(of(text), Prefilter::default(), "{text}");
