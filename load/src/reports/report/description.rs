@@ -79,6 +79,17 @@ impl Report {
         let sizes = self.sizes.iter().filter(|_| is_plain);
         let size = sizes.flat_map(|sizes| sizes.sentence().into_iter().chain(sizes.caveat()));
         let of_sides = shed::sentences(self).into_iter().chain(queries::sentences(self));
+
+        let findings = result.into_iter().chain(sentences);
+        let notes = format::sentences(&self.notes).into_iter();
+        // A screen leaves out the last sentences, and those of a ranking are its answers.
+        let body: Vec<String> = if is_plain {
+            notes.chain(findings).collect()
+        } else {
+            let caveat = self.sizes.as_ref().and_then(|sizes| sizes.caveat());
+            findings.chain(notes).chain(caveat).collect()
+        };
+
         LoadSummary {
             title,
             warnings,
@@ -93,9 +104,7 @@ impl Report {
                 .into_iter()
                 .chain(size)
                 .chain(changed)
-                .chain(format::sentences(&self.notes))
-                .chain(result)
-                .chain(sentences)
+                .chain(body)
                 .chain(format::sentences(
                     self.baseline.iter().flat_map(|diff| &diff.notes),
                 ))

@@ -37,7 +37,6 @@ pub(super) fn sentences(report: &Report, ranking: &Ranking) -> Vec<String> {
     if let Some(sizes) = sizes_of(report, ranking) {
         sentences.extend(sizes.sentence());
         sentences.extend(services_sentence(&sizes));
-        sentences.extend(sizes.caveat());
     }
     if ranking.cuts.is_empty() {
         sentences.extend(left_out(ranking));

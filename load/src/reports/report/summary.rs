@@ -16,7 +16,7 @@ use crate::reports::scale;
 
 const CPU_UNKNOWN: &str = "not known, because of other traffic";
 const ONLY_OWN_HOPS: &str =
-    " That is the cost of Cleave's own hops: the request waits for no remote call between handlers.";
+    " The request waits for no remote call between handlers, only for Cleave's own hops.";
 
 /// Returns the answer of a report as sentences, the most important first.
 pub(super) fn sentences(report: &Report) -> Vec<String> {

@@ -202,9 +202,9 @@ fn own_hops_are_what_ingress_state_and_queues_add() {
 }
 
 #[test]
-fn headline_says_if_only_own_hops_add_the_time() {
+fn headline_says_if_the_only_remote_calls_are_own_hops() {
     let mut report = comparison();
-    let is_said = |report: &Report| report.summary().title.contains("the cost of Cleave's own hops");
+    let is_said = |report: &Report| report.summary().title.contains("only for Cleave's own hops");
     assert!(!is_said(&report));
 
     for (placement, remote_calls) in report.placements.iter_mut().zip([0.0, 1.0]) {

@@ -113,6 +113,17 @@ Apply it: cleave place together --split catalog
 }
 
 #[test]
+fn notes_do_not_push_the_size_of_the_services_off_the_screen() {
+    let mut report = with_three_cuts();
+    report.sizes = Some(sizes(Some(200.0)));
+    report.notes = vec!["the home node has also served the requests of other clients".to_owned(); 12];
+
+    let screen = report.to_document().to_screen();
+
+    assert!(screen.contains("Services: rest ≈1.5 cores"), "{screen}");
+}
+
+#[test]
 fn share_within_the_noise_shows_its_bound() {
     let small = RankedCut {
         cpu_share: None,
