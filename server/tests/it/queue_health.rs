@@ -184,6 +184,7 @@ fn queue_and_edge_count_the_same_outcomes_and_none_for_a_restart() {
     home.wait_serving("clerk");
     run(&home, "fault set clerk --errors 100% --for 1h");
     run(&home, "queue resume orders");
+    home.interrupt();
     home.restart();
     let queue = home.wait_queue("orders", |queue| queue.done == 1);
     let unsuccessful = queue.failed_attempts + queue.refused_attempts + queue.stopped_attempts;

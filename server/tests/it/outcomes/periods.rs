@@ -63,9 +63,10 @@ fn fail_each_kind(home: &Home) {
     order(home, "", "");
     run(home, &["fault", "clear"]);
 
+    // A statement that the database itself rejects would only return an error.
     let query = Req::new(Method::POST, "/~reports/");
     home.ingress
-        .send(query.body("text/plain", "sqlite orders\nSELECT * FROM missing"));
+        .send(query.body("text/plain", "sqlite orders\nATTACH DATABASE 'other.db' AS other"));
 
     run(home, &["handler", "stop", "payment"]);
     order(home, "", "");
