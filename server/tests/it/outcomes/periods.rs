@@ -64,7 +64,6 @@ fn fail_each_kind(home: &Home) {
     run(home, &["fault", "clear"]);
 
     // A statement that the database itself rejects would only return an error.
-    // No handler may read this table. A missing one would only be a returned error.
     let query = Req::new(Method::POST, "/~reports/");
     home.ingress
         .send(query.body("text/plain", "sqlite orders\nATTACH DATABASE 'other.db' AS other"));
