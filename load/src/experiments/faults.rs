@@ -57,7 +57,7 @@ pub async fn add_to(report: &mut Report, options: &Options, plan: FaultPlan, lea
             mark_stopped(report);
             return report
                 .notes
-                .push("the run ended before its first fault".to_owned());
+                .push("the run ended before it had the result of a fault".to_owned());
         }
         Err(error) => report
             .notes

@@ -436,7 +436,7 @@ impl Block {
         };
         if traffic.distorts_cpu() {
             notes.push(format!(
-                "the size of the home node is too large, because it has also served {} requests of other clients",
+                "the size of the home node is overestimated, because it has also served {} requests of other clients",
                 format::count(traffic.other)
             ));
         }
