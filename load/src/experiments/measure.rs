@@ -40,6 +40,9 @@ const FOCUS_DURATION: Duration = Duration::from_secs(45);
 /// Default time limit of a search for knees, which measures more loads.
 const KNEE_DURATION: Duration = Duration::from_secs(300);
 
+/// Note of a report that is written before the faults that its experiment asks for.
+const WITHOUT_FAULTS: &str = "this report lacks the results of the faults";
+
 /// What the choices of an experiment mean for one target.
 #[derive(Debug, Clone)]
 pub struct Setting {
@@ -234,6 +237,7 @@ async fn add_benefits(
         return;
     }
     if lease.stop.is_stopped() {
+        report.notes.push(WITHOUT_FAULTS.to_owned());
         return mark_stopped(report);
     }
 
@@ -264,7 +268,10 @@ async fn add_benefits(
 /// What is stored now remains if the process is killed during the faults.
 fn store_so_far(report: &mut Report, store: impl FnOnce(&mut Report)) {
     report.interrupted = true;
+    report.notes.push(WITHOUT_FAULTS.to_owned());
     store(report);
+
+    report.notes.retain(|note| note != WITHOUT_FAULTS);
     report.interrupted = false;
 }
 

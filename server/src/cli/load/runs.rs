@@ -210,7 +210,7 @@ fn result(run: &LoadRun) -> String {
             parts.push(warning.kind.label());
         }
     }
-    if parts.is_empty() && run.verdict.is_none() {
+    if parts.is_empty() && run.verdict.is_none() && !run.interrupted {
         parts.push("ok");
     }
     parts.extend(run.interrupted.then_some("ended early"));
@@ -321,6 +321,15 @@ fn rm(args: &RemoveArgs) -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stopped_run_is_not_called_ok() {
+        let stopped = LoadRun {
+            interrupted: true,
+            ..LoadRun::default()
+        };
+        assert_eq!(result(&stopped), "ended early");
+    }
 
     #[test]
     fn ranking_is_listed_with_its_verdict_in_place_of_its_sides() {

@@ -81,6 +81,10 @@ fn comparison_calls_no_handler_of_the_operator_and_is_incomplete_until_its_fault
         "{shown}"
     );
 
+    // A process that is killed now leaves this file.
+    let stored = std::fs::read_to_string(home.folder().join("runs/1.json")).unwrap();
+    assert!(stored.contains("lacks the results of the faults"), "{stored}");
+
     send_signal(load.id(), libc::SIGINT);
     let (_, screen) = load.wait_exit();
     let report = read_report(&home, &screen);
