@@ -226,7 +226,8 @@ impl Ledger {
         });
         let costs: EdgeCosts = home.api.get("/api/v1/edges/costs?since=0");
         let mut in_costs = BTreeMap::new();
-        for edge in costs.edges {
+        // A period also has the edges of a removed handler, from its traces and without counters.
+        for edge in costs.edges.into_iter().filter(|edge| edge.calls > 0) {
             let is_awaited = edge.sample.is_some_and(|sample| sample.overhead_share > 0.0);
             assert!(
                 !is_awaited || edge.caller.as_str() != "queue",

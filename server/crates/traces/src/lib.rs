@@ -72,6 +72,7 @@ pub use view::edge_costs::{cost_report, cost_report_for_period};
 use view::external_edges::ExternalSumCache;
 pub use view::external_traces::ExternalTraces;
 pub use view::full_trace::{FULL_TRACE_SPANS_MAX, FullTrace};
+use view::period_edges::ExampleCache;
 pub use view::period_edges::TracedEdge;
 pub use view::request_samples::RequestSample;
 use view::request_samples::SampleCache;
@@ -183,6 +184,7 @@ struct Inner {
     /// Layouts of traces that were viewed recently.
     layout_cache: LayoutCache,
     sample_cache: SampleCache,
+    example_cache: ExampleCache,
     external_sums: ExternalSumCache,
     external_version: Arc<AtomicU64>,
     change_log: Arc<ChangeLog>,
@@ -257,6 +259,7 @@ impl Traces {
             nodes: Mutex::default(),
             layout_cache: LayoutCache::default(),
             sample_cache: SampleCache::default(),
+            example_cache: ExampleCache::default(),
             external_sums: ExternalSumCache::default(),
             external_version: Arc::clone(&store.external_version),
             change_log: Arc::clone(&store.change_log),

@@ -117,7 +117,7 @@ const HANDLER_SETS_MAX: u32 = 300;
 /// Maximum number of spans of such a trace.
 const EXAMPLE_SPANS_MAX: u32 = 20_000;
 
-/// Returns the row ids of some traces that started in a period, descending: the newest for each of these string ids, and
+/// Returns some traces that started in a period, the newest first: the newest for each of these string ids, and
 /// the newest for each set of handlers with each outcome.
 pub(crate) async fn examples_of_period(
     connection: &mut SqliteConnection,
@@ -125,15 +125,15 @@ pub(crate) async fn examples_of_period(
     to_ns: i64,
     any_side: u32,
     parts: &[u32],
-) -> Result<Vec<i64>, sqlx::Error> {
-    sqlx::query_scalar(
+) -> Result<Vec<TraceVersion>, sqlx::Error> {
+    let rows = sqlx::query(
         "WITH kinds AS MATERIALIZED (\
            SELECT min(id) AS oldest, max(id) AS newest FROM traces t \
            WHERE start_at >= ?1 AND start_at < ?2 AND spans <= ?5 \
            AND NOT EXISTS (SELECT 1 FROM parts s WHERE s.word = ?3 AND s.trace = t.id) \
            GROUP BY handlers, call_outcome\
-         ) SELECT example FROM (\
-           SELECT newest AS example FROM (SELECT newest FROM kinds ORDER BY newest DESC LIMIT ?6) \
+         ) SELECT id, trace_id, spans, root_span FROM traces WHERE id IN (\
+           SELECT newest FROM (SELECT newest FROM kinds ORDER BY newest DESC LIMIT ?6) \
            UNION SELECT (\
              SELECT p.trace FROM parts p CROSS JOIN traces t ON t.id = p.trace WHERE p.word = w.value \
              AND p.trace BETWEEN (SELECT min(oldest) FROM kinds) AND (SELECT max(newest) FROM kinds) \
@@ -141,7 +141,7 @@ pub(crate) async fn examples_of_period(
              AND NOT EXISTS (SELECT 1 FROM parts s WHERE s.word = ?3 AND s.trace = t.id) \
              ORDER BY p.trace DESC LIMIT 1\
            ) FROM json_each(?4) w\
-         ) WHERE example IS NOT NULL ORDER BY example DESC",
+         ) ORDER BY id DESC",
     )
     .bind(from_ns)
     .bind(to_ns)
@@ -150,5 +150,6 @@ pub(crate) async fn examples_of_period(
     .bind(EXAMPLE_SPANS_MAX)
     .bind(HANDLER_SETS_MAX)
     .fetch_all(connection)
-    .await
+    .await?;
+    rows.iter().map(TraceVersion::from_row).collect()
 }
