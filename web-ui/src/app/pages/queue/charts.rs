@@ -21,7 +21,7 @@ const CHARTS: [Chart; 8] = [
     ("enqueued", |minute| minute.enqueued, Measure::Count, ""),
     ("done", |minute| minute.done, Measure::Count, ""),
     (
-        "failed, refused or stopped",
+        "unsuccessful",
         |minute| minute.failed_attempts + minute.refused_attempts + minute.stopped_attempts,
         Measure::Count,
         "bad",
