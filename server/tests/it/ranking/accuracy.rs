@@ -97,7 +97,7 @@ fn check_busy(busy: &Value) {
     assert_eq!(busy["handlers"], json!(["reports"]), "{busy:#}");
     let has_spare_cores = number(&busy["cores"]) - number(&busy["own_cores"]) > 1.0;
     let is_right = match busy["outcome"].as_str() {
-        Some("protected" | "same" | "not-protected") => true,
+        Some("protected" | "same") => true,
         Some("too-few-cores") => !has_spare_cores,
         _ => false,
     };
