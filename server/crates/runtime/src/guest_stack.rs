@@ -21,7 +21,10 @@ fn frames(backtrace: &WasmBacktrace) -> impl Iterator<Item = Frame<'_>> {
 /// Returns the frames that a sample counts for. One that `is_late` follows a long step without a check for ticks, such as
 /// a host call. A function that has only just begun cannot have made that step.
 pub(super) fn sampled_frames(backtrace: &WasmBacktrace, is_late: bool) -> impl Iterator<Item = Frame<'_>> {
-    let skips_first = is_late && matches!(backtrace.frames(), [first, _, ..] if has_just_begun(first));
+    let skips_first = match backtrace.frames() {
+        [first, _, ..] => is_allocator(first) || (is_late && first.func_offset() == Some(0)),
+        _ => false,
+    };
     let mut rest = backtrace
         .frames()
         .iter()
@@ -38,10 +41,10 @@ fn is_glue(frame: &FrameInfo) -> bool {
         .any(|name| frame.module().get_export(name).is_some())
 }
 
-/// The host calls the guest's allocator for the result of a host call.
-fn has_just_begun(frame: &FrameInfo) -> bool {
-    let is_allocator = |name: &str| name.contains("cabi_realloc") || name.contains("cabi_import_realloc");
-    frame.func_offset() == Some(0) || frame.func_name().is_some_and(is_allocator)
+/// The host calls the guest's allocator for the result of a host call, so that is where a tick of that call is noticed.
+fn is_allocator(frame: &FrameInfo) -> bool {
+    let name = frame.func_name().unwrap_or_default();
+    name.contains("cabi_realloc") || name.contains("cabi_import_realloc")
 }
 
 pub(super) fn interpreter(backtrace: &WasmBacktrace) -> Option<Interpreter> {

@@ -165,10 +165,14 @@ pub(super) fn sample(store: &mut wasmtime::StoreHookState<'_, StoreState>) {
     store.data().cpu_permit.clock.preempt();
 }
 
-/// Samples the stack at the end of a host call, if that has taken long. By the guest's next check for ticks, the function
+/// Samples the stack at the end of a host call, if a tick fell into it. By the guest's next check for ticks, the function
 /// that has made the call may have returned.
 pub(super) fn sample_host_call(store: &mut StoreContextMut<'_, StoreState>) {
-    if store.data().cpu_permit.clock.ticks_run() >= LATE_TICKS {
+    let guest = store.data();
+    let ticks = guest.cpu_permit.clock.ticks_run();
+
+    // Any short call can meet one tick, so that alone begins no profile.
+    if ticks >= LATE_TICKS || (ticks > 0 && guest.call.details.last_sample_at().is_some()) {
         let backtrace = WasmBacktrace::capture(&*store);
         add_sample(store.data_mut(), backtrace);
     }

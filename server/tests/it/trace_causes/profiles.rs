@@ -25,6 +25,7 @@ const STEPS: [&str; 4] = ["count", "make_keys", "copy", "write_log"];
 
 /// `run` repeats each step for as many ms as its argument says, and returns the ns that each has taken by its own clock.
 /// No step but the first has a loop or calls a function of the guest, so only that one gets a sample at each tick.
+/// The host call of the last one is short, so that it seldom meets more than one tick.
 const MODULE: &str = r#"(module
     (import "wasi:clocks/monotonic-clock@0.2.0" "now" (func $now (result i64)))
     (import "wasi:random/random@0.2.0" "get-random-bytes" (func $random (param i64 i32)))
@@ -37,7 +38,7 @@ const MODULE: &str = r#"(module
         (loop (br_if 0 (i32.lt_u (local.tee $n (i32.add (local.get $n) (i32.const 1))) (i32.const 10000000)))))
     (func $make_keys (call $random (i64.const 1000000) (i32.const 0)))
     (func $copy (memory.copy (i32.const 25165824) (i32.const 65536) (i32.const 25100288)))
-    (func $write_log (call $log (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 16777216) (i32.const 8000000)))
+    (func $write_log (call $log (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 16777216) (i32.const 1000000)))
     (func $repeat (param $step i32) (local $began i64) (local $ns i64)
         (local.set $began (call $now))
         (loop
@@ -75,19 +76,19 @@ fn shares_are_those_of_the_planted_times() {
         let measured_ns: [f64; 4] = serde_json::from_value(reply["result"].clone()).expect("four times");
         let all_ns: f64 = measured_ns.iter().sum();
 
-        let shown = wait_shown(&home, &id, "Costliest functions of work");
+        wait_shown(&home, &id, "Costliest functions of work");
         let profile = spans(&home, &id).iter().find_map(Profile::of).unwrap();
         for (step, ns) in STEPS.into_iter().zip(measured_ns) {
             let function = profile.functions.iter().find(|function| function.name == step);
             let share = function.map_or(0.0, |function| function.own_us as f64 / profile.time_us as f64);
             assert!(
                 (share - ns / all_ns).abs() < 0.1,
-                "{step} of {measured_ns:?}: {shown}"
+                "{step} of {measured_ns:?}: {profile:?}"
             );
         }
         assert!(
             (profile.time_us as f64 * 1e3 / all_ns - 1.0).abs() < 0.1,
-            "{measured_ns:?}: {shown}"
+            "{measured_ns:?}: {profile:?}"
         );
     }
 }
