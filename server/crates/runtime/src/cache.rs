@@ -122,6 +122,11 @@ impl CodeCache {
         &self.directory
     }
 
+    /// Returns the directory for the code of single functions, which both engines share. See `function_cache.rs`.
+    pub(crate) fn functions_directory(&self) -> PathBuf {
+        self.directory.join("functions")
+    }
+
     /// Returns true if a file could not be mapped, so that each process has its own copy in memory.
     pub fn is_unmapped(&self) -> bool {
         self.has_map_failed.load(Ordering::Relaxed)

@@ -47,7 +47,7 @@ impl Runtime {
             EngineKind::Concurrent => (&self.concurrent_engine()?.executor, self.cache.concurrent()),
         };
         let engine = executor.engine();
-        let component = executor.compile(wasm, cancelled)?;
+        let component = executor.compile(wasm, &cache.functions_directory(), cancelled)?;
         let in_memory = cache.store_or_keep_in_memory(&hash, &component);
         // Map the code from the cache if possible, so that home and its children share the pages.
         let component = cache.load(engine, &hash).unwrap_or(component);

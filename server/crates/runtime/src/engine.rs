@@ -4,11 +4,15 @@
 //! *concurrent* engine runs components with async functions (WASI 0.3). It is created for the first such component,
 //! because concurrency support is expensive: in a measurement an empty call took 1,109 ns instead of 295 ns.
 
+use std::ffi::OsStr;
 use std::num::NonZeroUsize;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant, SystemTime};
 
+use cleave_common::clock::Clock;
 use cleave_inspect::required_engine;
 pub use cleave_protocol::api::handlers::Engine as EngineKind;
 use tokio_util::sync::CancellationToken;
@@ -18,6 +22,7 @@ use wasmtime::{Config, Engine, InstanceAllocationStrategy, PoolingAllocationConf
 use super::Error;
 use super::compile_queue::code_bytes;
 use super::deadlines::{DeadlineTimer, Deadlines};
+use super::function_cache::{CACHED_CODE_BYTES_MIN, FunctionCache};
 use super::job::{Budget, Job};
 use super::scheduling::{CpuPermit, CpuPermits, wait_for_first};
 pub use super::ticker::TICK;
@@ -40,10 +45,11 @@ pub(super) const FRAMES_MAX: usize = 256;
 /// The address space in bytes that the trial reservation requests. Small containers refuse it.
 const RESERVATION_PROBE_BYTES: usize = 1 << 42;
 
-/// Compiles a component for the engine that it needs.
+/// Compiles a component for the engine that it needs. The input is the directory of the `FunctionCache`, a zero byte, and
+/// the component.
 pub static COMPILE: Job = Job {
     name: "compile",
-    work: precompile,
+    work: compile_input,
 };
 
 /// An engine with its ticker.
@@ -90,11 +96,17 @@ impl Executor {
         &self.engine
     }
 
-    /// Compiles a component that needs this engine. Blocks.
+    /// Compiles a component that needs this engine. `functions` is the directory of the [`FunctionCache`]. Blocks.
     #[expect(unsafe_code, reason = "compiled code is loaded and will be run")]
-    pub(super) fn compile(&self, wasm: &[u8], cancelled: &CancellationToken) -> Result<Component, Error> {
+    pub(super) fn compile(
+        &self,
+        wasm: &[u8],
+        functions: &Path,
+        cancelled: &CancellationToken,
+    ) -> Result<Component, Error> {
+        let input = [functions.as_os_str().as_bytes(), &[0], wasm].concat();
         let code = COMPILE
-            .run(wasm, compile_budget(wasm), cancelled)
+            .run(&input, compile_budget(wasm), cancelled)
             .map_err(Error::Compile)?;
         // SAFETY: wasmtime has just created these bytes, in a process of this program.
         unsafe { Component::deserialize(&self.engine, code) }.map_err(Error::TooLarge)
@@ -135,10 +147,27 @@ impl Drop for Executor {
     }
 }
 
-fn precompile(wasm: &[u8]) -> Result<Vec<u8>, String> {
-    let engine = Engine::new(&engine_config(required_engine(wasm), false));
-    let code = engine.and_then(|engine| engine.precompile_component(wasm));
-    code.map_err(|error| format!("{error:#}"))
+fn compile_input(input: &[u8]) -> Result<Vec<u8>, String> {
+    let end = memchr::memchr(0, input).ok_or("the input names no directory")?;
+    let (directory, wasm) = (Path::new(OsStr::from_bytes(&input[..end])), &input[end + 1..]);
+
+    let is_cached = code_bytes(wasm) >= CACHED_CODE_BYTES_MIN;
+    let functions = is_cached.then(|| Arc::new(FunctionCache::open(directory)));
+    let code = precompile(wasm, functions.clone()).map_err(|error| format!("{error:#}"))?;
+
+    if let Some(functions) = functions {
+        functions.finish(SystemTime::UNIX_EPOCH + Duration::from_nanos(Clock::system().unix_ns()));
+    }
+    Ok(code)
+}
+
+/// Compiles a component in this process. The result is the same with and without a cache.
+pub(super) fn precompile(wasm: &[u8], functions: Option<Arc<FunctionCache>>) -> wasmtime::Result<Vec<u8>> {
+    let mut config = engine_config(required_engine(wasm), false);
+    if let Some(functions) = functions {
+        config.enable_incremental_compilation(functions)?;
+    }
+    Engine::new(&config)?.precompile_component(wasm)
 }
 
 /// Returns several times what the components of real toolchains need. That grows with their code, and much less with their

@@ -19,6 +19,7 @@
 //! - a handler gets its files: `files.rs` for the folders in a component, `host/filesystem.rs` for their use.
 //! - the instances of the parts of a file stay together: `parts.rs`; between processes, `node/src/nodes/file_owners.rs`.
 //! - a span gets a stack, a profile and the spans of the guest: `failure.rs`, `span_details.rs` and `host/otel.rs`.
+//! - an interpreter is compiled only once: `function_cache.rs`.
 //! - the compiler and the parsers are limited: `job.rs`; the budgets are in `engine.rs` and `node/src/screening.rs`.
 //!
 //! Not here: reading the WIT of a file (`cleave-inspect`), the providers of imports (`cleave-wiring`), routing between
@@ -39,6 +40,7 @@ pub mod engine;
 mod failure;
 mod fault_injection;
 pub mod files;
+mod function_cache;
 pub mod grants;
 mod guest_body;
 mod guest_response;
