@@ -190,6 +190,8 @@ fn api_and_map_have_exactly_the_calls_of_each_edge() {
 struct Ledger {
     edges: BTreeMap<(String, String, String), (u64, u64)>,
     handlers: BTreeMap<String, (u64, u64)>,
+    /// The edges of removed handlers. Their counters are gone, and their traces stay.
+    removed_edges: BTreeSet<(String, String, String)>,
 }
 
 impl Ledger {
@@ -200,6 +202,14 @@ impl Ledger {
         for counts in handler.into_iter().chain([edge.or_default()]) {
             *counts = (counts.0 + calls, counts.1 + failed);
         }
+    }
+
+    fn remove(&mut self, handler: &str) {
+        let removed = self.edges.extract_if(.., |(caller, callee, _), _| {
+            caller == handler || callee == handler
+        });
+        self.removed_edges.extend(removed.map(|(edge, _)| edge));
+        self.handlers.remove(handler);
     }
 
     fn send_random(&mut self, home: &Home, random: &mut StdRng) {
@@ -224,21 +234,24 @@ impl Ledger {
             };
             edges.map(counts).collect()
         });
-        let costs: EdgeCosts = home.api.get("/api/v1/edges/costs?since=0");
-        let mut in_costs = BTreeMap::new();
-        // A period also has the edges of a removed handler, from its traces and without counters.
-        for edge in costs.edges.into_iter().filter(|edge| edge.calls > 0) {
-            let is_awaited = edge.sample.is_some_and(|sample| sample.overhead_share > 0.0);
-            assert!(
-                !is_awaited || edge.caller.as_str() != "queue",
-                "nobody waits for a delivery"
-            );
-            in_costs.insert(
-                key(&edge.caller, &edge.callee, &edge.interface),
-                (edge.calls, edge.errors),
-            );
-        }
-        assert_eq!(in_costs, self.edges);
+        let mut of_period = BTreeMap::from_iter(self.removed_edges.iter().map(|edge| (edge.clone(), (0, 0))));
+        of_period.extend(self.edges.clone());
+        wait_for_equal("the edges of the period", &of_period, || {
+            let costs: EdgeCosts = home.api.get("/api/v1/edges/costs?since=0");
+            let mut in_costs = BTreeMap::new();
+            for edge in costs.edges {
+                let is_awaited = edge.sample.is_some_and(|sample| sample.overhead_share > 0.0);
+                assert!(
+                    !is_awaited || edge.caller.as_str() != "queue",
+                    "nobody waits for a delivery"
+                );
+                in_costs.insert(
+                    key(&edge.caller, &edge.callee, &edge.interface),
+                    (edge.calls, edge.errors),
+                );
+            }
+            in_costs
+        });
 
         let metrics = home.api.send(Req::get("/metrics")).text();
         let mut in_metrics = BTreeMap::<_, (u64, u64)>::new();
@@ -331,10 +344,7 @@ fn counts_outlast_placements_retries_canaries_and_removed_handlers() {
 
     let removed = home.api.send(Req::new(Method::DELETE, "/api/v1/handlers/beta"));
     assert!(removed.status.is_success(), "{}", removed.text());
-    ledger
-        .edges
-        .retain(|(caller, callee, _), _| caller != "beta" && callee != "beta");
-    ledger.handlers.remove("beta");
+    ledger.remove("beta");
     ledger.assert_shown(&home);
     home.install_component("beta", "guests/call-graph");
     home.wait_serving("beta");

@@ -302,6 +302,7 @@ impl Traces {
                 traces.0.layout_cache.evict_unused();
                 traces.0.column_cache.evict_unused();
                 traces.0.sample_cache.requests.evict_unused();
+                traces.0.example_cache.evict_unused();
                 traces.0.external_sums.evict_unused();
                 traces.0.scans.evict_unused();
             }

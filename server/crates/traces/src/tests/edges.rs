@@ -99,3 +99,27 @@ async fn period_has_the_edges_of_its_traces_with_each_callee() {
         assert_eq!(edges, Vec::from_iter(expected));
     }
 }
+
+#[tokio::test]
+async fn period_has_each_callee_among_traces_with_the_same_handlers() {
+    let harness = Harness::new().await;
+    let trace = |trace, callee| {
+        let client = Span {
+            peer: Some(handler(callee)),
+            transport: Some(Transport::Quic),
+            ..with_edge(span(trace, 1, None), "cart -> cleave:http/exchange")
+        };
+        let below = |id, name| Span {
+            handler: handler(name),
+            ..span(trace, id, Some(1))
+        };
+        vec![client, below(2, "notes"), below(3, "users")]
+    };
+    harness.store(trace(1, "notes")).await;
+    harness.store(trace(2, "users")).await;
+
+    let edges = harness.traces.edges_of_period(None, None).await.unwrap();
+    let mut callees = Vec::from_iter(edges.iter().map(|edge| edge.callee.as_str()));
+    callees.sort_unstable();
+    assert_eq!(callees, ["notes", "users"]);
+}

@@ -18,9 +18,12 @@ use crate::{Error, Inner};
 /// Computes a result from all blocks of a trace.
 pub(crate) type Analyse<T> = fn(&TraceVersion, &[StoredBlock], &StringTable) -> Result<T, sqlx::Error>;
 
-/// Results by the row id of their trace, for traces with at most `SPANS_MAX` spans in all.
+/// Results by the row id of their trace, for traces with at most `SPANS_MAX` spans in all. Without `READS_DETAILS`,
+/// an analysis gets only the heads of the blocks.
 #[derive(Debug, Default)]
-pub(crate) struct AnalysisCache<T, const SPANS_MAX: usize>(Mutex<Lru<i64, Entry<T>, SPANS_MAX>>);
+pub(crate) struct AnalysisCache<T, const SPANS_MAX: usize, const READS_DETAILS: bool = true>(
+    Mutex<Lru<i64, Entry<T>, SPANS_MAX>>,
+);
 
 #[derive(Debug)]
 struct Entry<T> {
@@ -28,7 +31,9 @@ struct Entry<T> {
     result: Arc<T>,
 }
 
-impl<T: Send + Sync + 'static, const SPANS_MAX: usize> AnalysisCache<T, SPANS_MAX> {
+impl<T: Send + Sync + 'static, const SPANS_MAX: usize, const READS_DETAILS: bool>
+    AnalysisCache<T, SPANS_MAX, READS_DETAILS>
+{
     /// Returns the results of these traces in their order, without those that were deleted in the meantime.
     pub(crate) async fn get(
         &self,
@@ -47,7 +52,7 @@ impl<T: Send + Sync + 'static, const SPANS_MAX: usize> AnalysisCache<T, SPANS_MA
             }
         }
 
-        for entry in read(store, missing, analyse).await? {
+        for entry in read(store, missing, READS_DETAILS, analyse).await? {
             let TraceVersion { id, spans, .. } = entry.version;
             results.insert(id, Arc::clone(&entry.result));
             self.0.lock().insert(id, entry, spans);
@@ -67,6 +72,7 @@ impl<T: Send + Sync + 'static, const SPANS_MAX: usize> AnalysisCache<T, SPANS_MA
 async fn read<T: Send + Sync + 'static>(
     store: &Inner,
     traces: Vec<TraceVersion>,
+    with_details: bool,
     analyse: Analyse<T>,
 ) -> Result<Vec<Entry<T>>, Error> {
     if traces.is_empty() {
@@ -74,7 +80,7 @@ async fn read<T: Send + Sync + 'static>(
     }
     let fault = |error: sqlx::Error| store.db.error(error);
     let ids: Vec<i64> = traces.iter().map(|trace| trace.id).collect();
-    let blocks = blocks::read_blocks_of_traces(&mut *store.reader().await?, &ids, true).await;
+    let blocks = blocks::read_blocks_of_traces(&mut *store.reader().await?, &ids, with_details).await;
     let mut blocks = blocks.map_err(fault)?;
 
     let strings = Arc::clone(&store.strings);

@@ -1,23 +1,24 @@
 //! The edges that the stored traces of a period have used. Unlike counters, they outlast a restart and a deleted handler.
 //!
-//! Only a few traces are read: the newest of each edge name, and the newest of each set of handlers, because one name can
-//! have several callees.
+//! Only some traces are read: the newest ones, and examples for the rest of the period. Those are the newest of each edge
+//! name, and the newest of each set of handlers, because one name can have several callees.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use cleave_protocol::{EdgeName, HandlerName, SpanKind, Transport};
-use parking_lot::Mutex;
 
+use super::analysis_cache::AnalysisCache;
 use crate::numbers::ms_to_ns;
+use crate::store::StringTable;
 use crate::store::block::Head;
-use crate::store::versions::TraceVersion;
-use crate::store::{blocks, versions};
+use crate::store::blocks::StoredBlock;
+use crate::store::versions::{self, TraceVersion};
 use crate::{Error, Traces};
 
-/// Maximum number of traces that are in memory at once.
+/// Maximum number of examples that are in memory at once.
 const TRACES_PER_READ: usize = 16;
+/// Maximum number of spans of the cached traces. It is high, because an entry has only one call for each edge.
+const CACHED_SPANS_MAX: usize = 1_000_000;
 
 /// An edge as spans name it. Its interface has no version.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,14 +33,13 @@ pub struct TracedEdge {
 type SeenCalls = BTreeMap<(u32, u32), SeenCall>;
 
 #[derive(Debug, Clone, Copy)]
-struct SeenCall {
+pub(crate) struct SeenCall {
     transport: Transport,
     has_failed: bool,
 }
 
-/// The calls of the traces that the last report has read. A page asks for nearly the same ones every few seconds.
-#[derive(Debug, Default)]
-pub(crate) struct ExampleCache(Mutex<Vec<(TraceVersion, Arc<SeenCalls>)>>);
+/// A page asks for nearly the same traces every few seconds.
+pub(crate) type ExampleCache = AnalysisCache<SeenCalls, CACHED_SPANS_MAX, false>;
 
 impl Traces {
     /// Returns the edges of the traces that started in a period, given in ms since the Unix epoch.
@@ -48,46 +48,30 @@ impl Traces {
         since_ms: Option<u64>,
         until_ms: Option<u64>,
     ) -> Result<Vec<TracedEdge>, Error> {
-        let fault = |error| self.0.db.error(error);
         let strings = &self.0.strings;
         let names = strings.edge_ids();
         if names.is_empty() {
             return Ok(Vec::new());
         }
 
-        let mut connection = self.0.reader().await?;
+        let newest = self.newest_of_period(since_ms, until_ms).await?;
         let examples = versions::examples_of_period(
-            &mut connection,
+            &mut *self.0.reader().await?,
             since_ms.map_or(0, ms_to_ns),
             until_ms.map_or(i64::MAX, ms_to_ns),
             strings.any_side_id(),
             &names,
-        );
-        let examples = examples.await.map_err(fault)?;
+        )
+        .await;
+        let examples = examples.map_err(|error| self.0.db.error(error))?;
 
-        let mut known = self.0.example_cache.0.lock().clone();
-        known.retain(|(version, _)| examples.contains(version));
-        let is_new = |version: &&TraceVersion| known.iter().all(|(read, _)| read != *version);
-        let new: Vec<TraceVersion> = examples.iter().filter(is_new).copied().collect();
-        for versions in new.chunks(TRACES_PER_READ) {
-            let ids: Vec<i64> = versions.iter().map(|version| version.id).collect();
-            let traces = blocks::read_blocks_of_traces(&mut connection, &ids, false).await;
-            let traces = traces.map_err(fault)?;
-            for version in versions {
-                let mut calls = SeenCalls::new();
-                for block in traces.get(&version.id).into_iter().flatten() {
-                    add_calls(&block.head().map_err(fault)?, &mut calls);
-                }
-                known.push((*version, Arc::new(calls)));
+        let mut seen = SeenCalls::new();
+        for traces in std::iter::once(newest.as_slice()).chain(examples.chunks(TRACES_PER_READ)) {
+            let of_traces = self.0.example_cache.get(&self.0, traces, calls_of_trace).await?;
+            for (ids, call) in of_traces.iter().flat_map(|calls| calls.iter()) {
+                add_call(*ids, *call, &mut seen);
             }
         }
-
-        known.sort_by_key(|(version, _)| Reverse(version.id));
-        let mut seen = SeenCalls::new();
-        for (ids, call) in known.iter().flat_map(|(_, calls)| calls.iter()) {
-            add_call(*ids, *call, &mut seen);
-        }
-        *self.0.example_cache.0.lock() = known;
 
         let edges = seen.into_iter().filter_map(|((edge, callee), call)| {
             Some(TracedEdge {
@@ -98,6 +82,18 @@ impl Traces {
         });
         Ok(edges.collect())
     }
+}
+
+fn calls_of_trace(
+    _: &TraceVersion,
+    blocks: &[StoredBlock],
+    _: &StringTable,
+) -> Result<SeenCalls, sqlx::Error> {
+    let mut calls = SeenCalls::new();
+    for block in blocks {
+        add_calls(&block.head()?, &mut calls);
+    }
+    Ok(calls)
 }
 
 fn add_calls(head: &Head<'_>, seen: &mut SeenCalls) {

@@ -95,7 +95,7 @@ impl Traces {
 
         let mut traces = found.map_err(|error| self.0.db.error(error))?;
         traces.extend(self.newest_of_placements().await?);
-        self.read_samples(traces, REQUESTS_MAX).await
+        self.read_samples(&limit_spans(traces), REQUESTS_MAX).await
     }
 
     /// Returns the newest requests that started in a period, given in ms since the Unix epoch. No kind of request is
@@ -105,6 +105,16 @@ impl Traces {
         since_ms: Option<u64>,
         until_ms: Option<u64>,
     ) -> Result<Vec<RequestSample>, Error> {
+        let traces = self.newest_of_period(since_ms, until_ms).await?;
+        self.read_samples(&traces, PERIOD_REQUESTS_MAX as usize).await
+    }
+
+    /// Returns the traces of [`Self::requests_of_period`], the newest first.
+    pub(super) async fn newest_of_period(
+        &self,
+        since_ms: Option<u64>,
+        until_ms: Option<u64>,
+    ) -> Result<Vec<TraceVersion>, Error> {
         let from_ns = since_ms.map_or(0, ms_to_ns);
         let to_ns = until_ms.map_or(i64::MAX, ms_to_ns);
         let any_side = self.0.strings.any_side_id();
@@ -118,7 +128,7 @@ impl Traces {
         .await;
 
         let traces = found.map_err(|error| self.0.db.error(error))?;
-        self.read_samples(traces, PERIOD_REQUESTS_MAX as usize).await
+        Ok(limit_spans(traces))
     }
 
     async fn newest_of_placements(&self) -> Result<Vec<TraceVersion>, Error> {
@@ -153,30 +163,14 @@ impl Traces {
         Ok(traces)
     }
 
-    /// Returns the requests of the first of these traces, up to the limits of a sample.
+    /// Returns the requests of the first of these traces, until there are `requests_max`.
     async fn read_samples(
         &self,
-        mut traces: Vec<TraceVersion>,
+        traces: &[TraceVersion],
         requests_max: usize,
     ) -> Result<Vec<RequestSample>, Error> {
-        let mut seen = BTreeSet::new();
-        let mut spans = 0;
-        traces.retain(|trace| {
-            let is_taken = spans + trace.spans <= SPANS_MAX && seen.insert(trace.id);
-            if is_taken {
-                spans += trace.spans;
-            }
-            is_taken
-        });
-
         let mut requests = Vec::new();
-        for of_trace in self
-            .0
-            .sample_cache
-            .requests
-            .get(&self.0, &traces, samples)
-            .await?
-        {
+        for of_trace in self.0.sample_cache.requests.get(&self.0, traces, samples).await? {
             if requests.len() >= requests_max {
                 break;
             }
@@ -184,6 +178,20 @@ impl Traces {
         }
         Ok(requests)
     }
+}
+
+/// Returns the first traces that fit into a sample, each once.
+fn limit_spans(mut traces: Vec<TraceVersion>) -> Vec<TraceVersion> {
+    let mut seen = BTreeSet::new();
+    let mut spans = 0;
+    traces.retain(|trace| {
+        let is_taken = spans + trace.spans <= SPANS_MAX && seen.insert(trace.id);
+        if is_taken {
+            spans += trace.spans;
+        }
+        is_taken
+    });
+    traces
 }
 
 /// A sample whose spans are being collected.
