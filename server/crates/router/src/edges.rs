@@ -298,6 +298,7 @@ impl Edges {
     /// Drops the counters of removed handlers now, instead of with the next sample.
     pub fn drop_ended(&self) {
         drop(self.updated());
+        self.counters.write().shrink_to_fit();
     }
 
     pub(crate) fn has_ended(&self, key: &EdgeKey) -> bool {

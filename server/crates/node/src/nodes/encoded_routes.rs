@@ -22,6 +22,10 @@ pub(super) struct EncodedRoutes {
 impl EncodedRoutes {
     /// Returns the message with which a node uses the routes.
     pub(super) fn current(&self, routes: &Routes) -> Result<Arc<ControlMessage>, FrameError> {
+        // No node prepares for those any more. They could stay for long, and can have many handlers that are gone.
+        self.next
+            .lock()
+            .take_if(|(generation, _)| *generation < routes.generation);
         encode(&self.current, routes, Control::Routes)
     }
 
@@ -45,4 +49,24 @@ fn encode(
     let message = Arc::new(ControlMessage::new(&kind(Box::new(routes.clone())))?);
     *last = Some((routes.generation, Arc::clone(&message)));
     Ok(message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prepared_routes_are_dropped_when_newer_ones_apply() {
+        let routes = |generation| Routes {
+            generation,
+            ..Routes::default()
+        };
+        let encoded = EncodedRoutes::default();
+        let prepared = Arc::downgrade(&encoded.next(&routes(2)).unwrap());
+
+        encoded.current(&routes(1)).unwrap();
+        assert!(prepared.upgrade().is_some());
+        encoded.current(&routes(3)).unwrap();
+        assert!(prepared.upgrade().is_none());
+    }
 }
