@@ -64,6 +64,15 @@ impl MessageContent {
     }
 }
 
+/// Returns the reason why the content of a message cannot be shown or edited as text.
+pub fn unreadable_reason(detail: &MessageDetail) -> &'static str {
+    if is_call(detail) {
+        "The arguments cannot be decoded, because the handler of their function is missing or has other types now."
+    } else {
+        "This content is not text."
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -91,5 +100,13 @@ mod tests {
         assert_eq!((bytes.kind, bytes.shown), ("bytes", None));
         let call = content("shop:email/email.send", Body::Text("x".to_owned()));
         assert_eq!((call.kind, call.shown), ("encoded arguments", None));
+    }
+
+    #[test]
+    fn call_without_types_is_not_called_binary() {
+        let reason =
+            |function| unreadable_reason(&detail(function, None, Some(Body::Base64("/w==".to_owned()))));
+        assert_eq!(reason(""), "This content is not text.");
+        assert!(reason("shop:email/email.send").contains("cannot be decoded"));
     }
 }

@@ -1,6 +1,7 @@
 //! Texts and figures of queues: what hinders them, long waits and weak guarantees.
 
 pub mod history;
+pub mod message_status;
 
 use std::collections::BTreeSet;
 
@@ -23,8 +24,33 @@ pub struct Obstacle {
     pub text: String,
 }
 
+const NO_CONSUMER: &str = "no consumer";
+const HANDLER_STOPPED: &str = "handler stopped";
+const FULL: &str = "full";
+
+impl Obstacle {
+    /// Returns true if it keeps the present messages waiting, and does not only reject new ones.
+    pub fn holds_messages(&self) -> bool {
+        self.label != FULL
+    }
+}
+
+/// Returns what hinders a queue most. `handlers` are all handlers, if they are known.
+pub fn main_obstacle(queue: &Queue, edges: &[Edge], handlers: Option<&[Handler]>) -> Option<Obstacle> {
+    let of_receiver = handlers.and_then(|handlers| receiver_obstacle(queue, edges, handlers));
+    match (obstacle(queue), of_receiver) {
+        // It is the same fact, by the name that the other pages use.
+        (Some(own), Some(of_receiver))
+            if own.label == NO_CONSUMER && of_receiver.label == HANDLER_STOPPED =>
+        {
+            Some(of_receiver)
+        }
+        (own, of_receiver) => own.or(of_receiver),
+    }
+}
+
 /// Returns what hinders a queue most, apart from the handlers that receive its messages.
-pub fn obstacle(queue: &Queue) -> Option<Obstacle> {
+fn obstacle(queue: &Queue) -> Option<Obstacle> {
     let problem = queue.engine.as_ref().and_then(|engine| engine.problem.as_ref());
     let (label, text) = if let Some(problem) = problem {
         (
@@ -39,15 +65,12 @@ pub fn obstacle(queue: &Queue) -> Option<Obstacle> {
             .as_deref()
             .unwrap_or("it has no consumer")
             .trim_end_matches('.');
-        (
-            "no consumer",
-            format!("Its messages are not processed: {problem}."),
-        )
+        (NO_CONSUMER, format!("Its messages are not processed: {problem}."))
     } else if let Some(failing) = queue.failing() {
         ("failing", format!("Messages wait, because {failing}."))
     } else if is_full(queue) {
         (
-            "full",
+            FULL,
             format!(
                 "New messages are rejected, because there are already {}. Delete dead ones to make room.",
                 format::count(stored(queue))
@@ -79,7 +102,7 @@ pub fn receivers<'a>(queue: &'a Queue, edges: &'a [Edge]) -> BTreeSet<&'a Handle
 }
 
 /// Returns the reason why a handler of the queue does not receive messages. `handlers` are all handlers.
-pub fn receiver_obstacle(queue: &Queue, edges: &[Edge], handlers: &[Handler]) -> Option<Obstacle> {
+fn receiver_obstacle(queue: &Queue, edges: &[Edge], handlers: &[Handler]) -> Option<Obstacle> {
     let wait = |label, reason: String| {
         let text = format!("Messages wait, because {reason}.");
         Some(Obstacle { label, text })
@@ -90,7 +113,7 @@ pub fn receiver_obstacle(queue: &Queue, edges: &[Edge], handlers: &[Handler]) ->
         };
         match &handler.state {
             HandlerState::Down { .. } if handler.stopped => {
-                wait("handler stopped", format!("the handler {name} is stopped"))
+                wait(HANDLER_STOPPED, format!("the handler {name} is stopped"))
             }
             HandlerState::Down { reason } => {
                 let reason = reason.trim_end_matches('.');
@@ -114,7 +137,8 @@ pub fn is_waiting_long(queue: &Queue) -> bool {
 /// Estimates the time until a new message is processed: waiting messages divided by those processed per second. Returns
 /// `None` if none wait or none are processed.
 pub fn expected_wait_ms(queue: &Queue) -> Option<u64> {
-    let is_known = queue.ready > 0 && queue.done_rate_per_s > 0.0;
+    // The rate of the last seconds says nothing about a queue that has been held up since.
+    let is_known = queue.ready > 0 && queue.done_rate_per_s > 0.0 && queue.obstacle().is_none();
     is_known.then(|| (queue.ready as f64 / queue.done_rate_per_s * 1e3) as u64)
 }
 
@@ -409,6 +433,8 @@ mod tests {
         assert_eq!(expected_wait_ms(&list[0]), None);
         list[0].done_rate_per_s = 0.5;
         assert_eq!(expected_wait_ms(&list[0]), Some(8_000));
+        list[0].paused = true;
+        assert_eq!(expected_wait_ms(&list[0]), None);
     }
 
     #[test]

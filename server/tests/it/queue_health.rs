@@ -167,17 +167,15 @@ fn queue_and_edge_count_the_same_outcomes_and_none_for_a_restart() {
     });
 
     run(&home, "handler stop clerk");
-    home.wait_placed(home.placement().generation);
-    send(&home, "orders", "tea");
-    home.wait_queue("orders", |queue| queue.stopped_attempts >= 2);
-    run(&home, "queue pause orders");
-    wait_deliveries(&home, |edge| {
-        let queue = home.api.fetch(&endpoints::QUEUE.at("orders")).queue;
-        let stopped = queue.stopped_attempts;
-        edge.errors_by_outcome == ErrorCounts::from([0, 0, stopped, 0])
-            && (queue.failed_attempts, queue.refused_attempts) == (0, 0)
+    home.wait_queue("orders", |queue| {
+        let problem = queue.consumer_problem.as_deref();
+        problem.is_some_and(|problem| problem.starts_with("`clerk` is stopped"))
     });
-    assert!(run(&home, "queue ls").contains("STOPPED"));
+    send(&home, "orders", "tea");
+    let queue = check_age(&home, "orders");
+    assert_eq!((queue.stopped_attempts, queue.last_failure), (0, None));
+    wait_deliveries(&home, |edge| edge.errors_by_outcome == ErrorCounts::default());
+    run(&home, "queue pause orders");
 
     // The fault keeps the message waiting, and ends with the node.
     run(&home, "handler start clerk");

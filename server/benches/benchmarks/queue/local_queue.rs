@@ -123,7 +123,7 @@ impl LocalQueue {
             recorder,
             format_error: Arc::new(|_: &HandlerName, _: &FunctionPath, _: &[u8]| None),
         };
-        Consumers::spawn(self.queues.clone(), config, &tasks);
+        Consumers::new(self.queues.clone(), config, &tasks).start();
         tasks
     }
 

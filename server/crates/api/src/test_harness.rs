@@ -280,6 +280,7 @@ impl HomeState for FakeHome {
             data: "data".into(),
             build: cleave_protocol::api::Build::CURRENT,
             handlers_folder: "/srv/data/handlers".into(),
+            is_temporary: false,
             ui: "127.0.0.1:7070".into(),
             ingress: "127.0.0.1:8080".into(),
             ui_url: None,
@@ -539,7 +540,8 @@ impl Harness {
             recorder: Arc::clone(&recorder),
             format_error: Arc::new(|_: &HandlerName, _: &FunctionPath, _: &[u8]| None),
         };
-        let consumers = Consumers::spawn(queues.clone(), consumers, &tasks);
+        let consumers = Consumers::new(queues.clone(), consumers, &tasks);
+        consumers.start();
         let placement = Placement::default();
         let (desired, intake) =
             PlacementController::channel(placement.clone(), placement, Inventory::default());

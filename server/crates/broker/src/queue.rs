@@ -33,6 +33,7 @@ mod settings;
 mod side;
 mod sqlite;
 mod stats;
+mod stopped_handlers;
 mod stores;
 #[cfg(test)]
 mod test_harness;
@@ -41,7 +42,7 @@ mod tests;
 mod used_servers;
 mod work;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Display;
 use std::ops::Deref;
 use std::path::Path;
@@ -119,6 +120,7 @@ struct Shared {
     stats: Mutex<FxHashMap<QueueName, QueueStats>>,
     /// Queues whose handler cannot process messages, with the reason.
     handler_problems: watch::Sender<Arc<BTreeMap<QueueName, HandlerProblem>>>,
+    stopped_handlers: ArcSwap<BTreeSet<HandlerName>>,
     /// Functions with which handlers receive messages. It does not contain [`Receiver::Consumer`].
     receivers: ArcSwap<BTreeMap<HandlerName, Receiver>>,
     /// Queues of the queued edges, with the tries of their messages.
@@ -194,6 +196,7 @@ impl Queues {
             clock,
             stats: Mutex::default(),
             handler_problems: watch::Sender::new(Arc::default()),
+            stopped_handlers: ArcSwap::default(),
             receivers: ArcSwap::default(),
             edge_queues: ArcSwap::default(),
             schedules: Mutex::default(),
@@ -352,13 +355,13 @@ impl Queues {
         receivers.get(handler).copied().unwrap_or_default()
     }
 
-    /// Returns true if the queue has plain messages that its handler cannot process.
+    /// Returns true if it is known that no handler would process the messages of a queue.
     fn is_blocked(&self, queue: &QueueName) -> bool {
-        self.shared.handler_problems.borrow().contains_key(queue)
-            && self
-                .connected(queue)
-                .watched(queue)
-                .is_some_and(|watched| !watched.calls)
+        let is_hindered = |problem: HandlerProblem| {
+            let watched = self.connected(queue).watched(queue);
+            watched.is_some_and(|watched| problem.applies_to(&watched))
+        };
+        self.stopped_handler(queue).is_some() || self.handler_problem(queue).is_some_and(is_hindered)
     }
 
     /// Finishes accepted operations and closes all connections. Call this before draining the tasks.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cleave_broker::queue::{HandlerProblem, Receiver};
+use cleave_broker::queue::{EdgeSettings, HandlerProblem, Receiver};
 use cleave_config::Config;
 use cleave_protocol::builtin::program::is_async_run;
 use cleave_protocol::{HandlerName, QueueName};
@@ -43,6 +43,26 @@ pub(super) fn handler_problems(config: &Config, handlers: &Handlers) -> BTreeMap
         };
         Some((queue.clone(), problem))
     });
+    problems.collect()
+}
+
+/// Returns the queues of edges whose callee was deleted, and has no successor.
+pub(super) fn deleted_callees(
+    edges: &[EdgeSettings],
+    handlers: &Handlers,
+) -> BTreeMap<QueueName, HandlerProblem> {
+    let installed = handlers.names();
+    let problems = edges
+        .iter()
+        .filter(|edge| edge.callee.is_none())
+        .filter_map(|edge| {
+            let last = handlers.last_provider(&edge.caller, &edge.interface);
+            let deleted = last.filter(|name| !name.is_external() && !installed.contains(name))?;
+            Some((
+                edge.queue.clone(),
+                HandlerProblem::NoCallee(consumer_problem(&deleted, None)?),
+            ))
+        });
     problems.collect()
 }
 

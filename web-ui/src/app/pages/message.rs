@@ -1,6 +1,6 @@
 //! Message page: content, attributes, and history of one message, with buttons to retry, edit and delete it.
 //!
-//! The page follows the message while it is processed. If the message is deleted, its last state stays on the page.
+//! The page follows the message while it is processed. If the message is deleted, its content and its history stay on the page.
 
 mod content;
 mod edit;
@@ -17,7 +17,7 @@ use leptos::task::spawn_local;
 
 use super::queue::counters;
 use super::queue::row::moment;
-use super::queues::find;
+use super::queues::{find, obstacle};
 use crate::app::api::WithOriginal;
 use crate::app::components::{async_state, badges, confirm, prose};
 use crate::app::live::{FetchState, follow, live, store_result};
@@ -26,6 +26,7 @@ use crate::app::optional::OptionalSignal;
 use crate::app::{api, shell, while_shown};
 use crate::format;
 use crate::message_search::MessageSearch;
+use crate::queues::Obstacle;
 use crate::route::Route;
 use crate::waterfall::short_name;
 
@@ -40,6 +41,8 @@ struct MessagePage {
     detail: RwSignal<FetchState<WithOriginal<MessageDetail>>>,
     /// True if the message was deleted after it was loaded.
     is_gone: RwSignal<bool>,
+    /// What hinders its queue.
+    obstacle: Memo<Option<Obstacle>>,
     is_editing: RwSignal<bool>,
     /// Error of the last action.
     error: RwSignal<Option<String>>,
@@ -48,17 +51,22 @@ struct MessagePage {
 pub fn page(name: QueueName, id: i64) -> AnyView {
     shell::set_title(&format!("Message {id} · {name}"));
     let live = live();
-    let changes = counters(find(live, name.clone()));
+    let queue = find(live, name.clone());
+    let changes = counters(queue);
+    // The arguments of a call can be decoded only while its handler is deployed.
+    let consumer_problem = Memo::new(move |_| queue.and_then(|queue| queue.consumer_problem.clone()));
     let page = MessagePage {
         name: StoredValue::new(name.clone()),
         id,
         detail: RwSignal::new(FetchState::Loading),
         is_gone: RwSignal::new(false),
+        obstacle: obstacle(live, queue),
         is_editing: RwSignal::new(false),
         error: RwSignal::new(None),
     };
     Effect::new(move |_| {
         follow(changes);
+        follow(consumer_problem);
         live.reconnects.track();
         page.fetch();
     });
@@ -70,7 +78,7 @@ pub fn page(name: QueueName, id: i64) -> AnyView {
     });
     let gone = move || {
         let is_shown = page.is_gone.get() && page.detail.is_some();
-        is_shown.then(|| async_state::gone("This message was deleted. The page shows its last state."))
+        is_shown.then(|| async_state::gone("This message was deleted. The page shows what it contained."))
     };
     let queue = Route::Queue(name.clone(), MessageSearch::default()).path();
     let state = move || {

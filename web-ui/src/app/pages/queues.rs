@@ -20,11 +20,11 @@ const COLUMNS: [Column<'static>; 11] = [
         "",
         "The name of the queue, with its queue engine, its durability and its topic if it has one.",
     ),
-    Column::new("waiting", "num", "Messages that are ready to be processed now."),
+    Column::new("ready", "num", "Waiting messages that can be processed now."),
     Column::new(
         "delayed",
         "num wide",
-        "Messages that wait for a delay, for the backoff before a retry, or for an earlier one with their order key.",
+        "Waiting messages that are held back by a delay, by the backoff before a retry, or by an earlier one with their order key.",
     ),
     Column::new(
         "processing",
@@ -38,7 +38,11 @@ const COLUMNS: [Column<'static>; 11] = [
     ),
     Column::new("in", "num", "Messages enqueued per second in the last 10 s."),
     Column::new("out", "num", "Messages processed per second in the last 10 s."),
-    Column::new("done", "num wide", "Messages processed since Cleave started."),
+    Column::new(
+        "done since start",
+        "num wide",
+        "Messages processed since Cleave started. The tab Done of a queue has those that are still kept.",
+    ),
     Column::new(
         "unsuccessful attempts",
         "num wide",
@@ -47,12 +51,12 @@ const COLUMNS: [Column<'static>; 11] = [
     Column::new(
         "oldest",
         "num wide",
-        "Time since the oldest waiting, delayed or processing message was sent.",
+        "Time since the oldest ready, delayed or processing message was sent.",
     ),
     Column::new(
         "wait",
         "num wide",
-        "Estimated wait of a new message: the waiting messages divided by those processed per second.",
+        "Estimated wait of a new message: the ready messages divided by those processed per second.",
     ),
 ];
 
@@ -97,12 +101,9 @@ pub fn find(live: Live, name: QueueName) -> Memo<Option<Queue>> {
 pub fn obstacle(live: Live, queue: Memo<Option<Queue>>) -> Memo<Option<Obstacle>> {
     Memo::new(move |_| {
         let queue = queue.get()?;
-        queues::obstacle(&queue).or_else(|| {
-            let edges = live.edges.read();
-            let handlers = live.handlers.read();
-            let edges = edges.items();
-            queues::receiver_obstacle(&queue, edges, handlers.ready()?)
-        })
+        let edges = live.edges.read();
+        let handlers = live.handlers.read();
+        queues::main_obstacle(&queue, edges.items(), handlers.ready().map(Vec::as_slice))
     })
 }
 

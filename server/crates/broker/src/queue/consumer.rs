@@ -3,6 +3,8 @@
 //! Messages of queued edges are calls. Plain messages go to the handler of their queue. A queue without one is reported
 //! in the log.
 //!
+//! Nothing is leased for a handler that is known to be stopped or deleted.
+//!
 //! If a handler is unavailable, the queue pauses, longer each time, until an attempt runs or
 //! [`Consumers::routes_changed`] is called. It also pauses when the node is lost during an attempt, so that only one
 //! message at a time loses a try. There is no polling: the engine wakes the loop.
@@ -67,31 +69,17 @@ pub struct ConsumerConfig {
 pub struct Consumers {
     pub(super) queues: Queues,
     config: ConsumerConfig,
-    lease: Duration,
+    pub(super) lease: Duration,
     /// Changes when a handler was added or removed.
     pub(super) routes: watch::Sender<u64>,
     pub(super) tasks: Tasks,
 }
 
 impl Consumers {
-    /// Starts one loop for each queue whose messages have a destination, including those that are created later.
+    /// Creates consumers whose loops begin with [`start`](Self::start).
     ///
     /// Cancelling `tasks` stops leasing and finishes the running attempts, or releases their messages if they take too
     /// long. Drain them before anything that the calls need.
-    pub fn spawn(queues: Queues, config: ConsumerConfig, tasks: &Tasks) -> Self {
-        Self::spawn_with(queues, config, LEASE, tasks)
-    }
-
-    pub(super) fn spawn_with(queues: Queues, config: ConsumerConfig, lease: Duration, tasks: &Tasks) -> Self {
-        let consumers = Self {
-            lease,
-            ..Self::new(queues, config, tasks)
-        };
-        consumers.start();
-        consumers
-    }
-
-    /// Like [`spawn`](Self::spawn), but the loops begin only with [`start`](Self::start).
     pub fn new(queues: Queues, config: ConsumerConfig, tasks: &Tasks) -> Self {
         Self {
             queues,
@@ -102,7 +90,8 @@ impl Consumers {
         }
     }
 
-    /// Starts the loops. Call it once.
+    /// Starts one loop for each queue whose messages have a destination, including those that are created later. Call it
+    /// once.
     pub fn start(&self) {
         self.tasks.spawn("queue-consumers", self.clone().watch_queues());
     }
@@ -186,7 +175,8 @@ impl Consumers {
         let is_consumed = |queue: &QueueName| is_own(queue) && self.queues.settings().is_consumed(queue);
         for (queue, settings) in watched.iter().filter(|(queue, _)| is_consumed(queue)) {
             let problem = self.queues.handler_problem(queue);
-            if problem.is_some_and(|problem| !matches!(problem, HandlerProblem::Fault(_))) {
+            let is_expected = problem.is_some_and(|problem| !matches!(problem, HandlerProblem::Fault(_)));
+            if is_expected || self.queues.stopped_handler(queue).is_some() {
                 continue;
             }
             match self.queues.consumer_problem(queue, settings) {

@@ -140,7 +140,9 @@ impl ConsumerHarness {
                 value.first().map(|_| text)
             }),
         };
-        let consumers = Consumers::spawn_with(harness.queues.clone(), config, lease, &tasks);
+        let mut consumers = Consumers::new(harness.queues.clone(), config, &tasks);
+        consumers.lease = lease;
+        consumers.start();
         Self {
             harness,
             handler,

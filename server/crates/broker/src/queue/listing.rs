@@ -52,6 +52,15 @@ pub enum HandlerProblem {
     Loading(String),
     /// The handler is deployed only on request. Its queues are not listed until then.
     NotRequested,
+    /// The callee of a queued edge is gone, and no other handler provides its interface.
+    NoCallee(String),
+}
+
+impl HandlerProblem {
+    /// Returns true if it concerns the kind of messages that a queue has. Calls do not go to the handler of their queue.
+    pub(super) fn applies_to(&self, queue: &WatchedQueue) -> bool {
+        queue.calls == matches!(self, Self::NoCallee(_))
+    }
 }
 
 /// State of one engine with all its queues.
@@ -459,17 +468,24 @@ impl Queues {
                 "`consume = false` leaves its messages to `cleave queue work {queue}`, which is not running"
             ));
         }
-        if watched.calls {
-            return None;
+        if let Some(handler) = self.stopped_handler(queue) {
+            return Some(format!(
+                "`{handler}` is stopped; run `cleave handler start {handler}`"
+            ));
         }
-        if settings.handler(queue).is_none() {
+        if !watched.calls && settings.handler(queue).is_none() {
             return Some(format!(
                 "it has no handler; write `handler = \"NAME\"` under [{}] in cleave.toml and restart Cleave",
                 section("queue", queue.as_str())
             ));
         }
-        match self.handler_problem(queue)? {
-            HandlerProblem::Fault(reason) | HandlerProblem::Loading(reason) => Some(reason),
+        match self
+            .handler_problem(queue)
+            .filter(|problem| problem.applies_to(watched))?
+        {
+            HandlerProblem::Fault(reason)
+            | HandlerProblem::Loading(reason)
+            | HandlerProblem::NoCallee(reason) => Some(reason),
             HandlerProblem::NotRequested => Some("its handler is not deployed".to_owned()),
         }
     }

@@ -15,7 +15,7 @@ use crate::demo::labs;
 use crate::former_names;
 use crate::handler_files::HandlerFiles;
 use crate::handlers::PROVIDERS;
-use crate::queue_consumers::{handler_problems, receivers};
+use crate::queue_consumers::{deleted_callees, handler_problems, receivers};
 use crate::queued_edges::{edge_timeouts, resolve_queued_edges};
 use crate::services::built_in_exports;
 
@@ -73,6 +73,27 @@ impl Home {
         self.background_tasks.spawn("decisions", following);
     }
 
+    /// Holds back the messages of a handler from its stop until the routes know of its start.
+    pub(super) fn follow_stopped_handlers(self: &Arc<Self>) {
+        let home = Arc::clone(self);
+        self.listener_tasks.spawn("stopped-handlers", async move {
+            let mut handlers = home.handlers.changes();
+            let mut routed = home.placement.routed();
+            loop {
+                let mut stopped = BTreeSet::from_iter(home.handlers.stopped());
+                stopped.extend(routed.borrow_and_update().stopped.iter().cloned());
+                home.consumers.set_stopped_handlers(stopped);
+
+                tokio::select! {
+                    biased;
+                    () = home.listener_tasks.cancelled() => return,
+                    changed = handlers.changed() => if changed.is_err() { return },
+                    changed = routed.changed() => if changed.is_err() { return },
+                }
+            }
+        });
+    }
+
     /// Earlier releases gave `/` to the default handler without a record of that. They had no record of providers either.
     pub(super) fn adopt_default_root(&self) {
         let root = &self.config.ingress.root;
@@ -128,6 +149,7 @@ impl Home {
         for (edge, reason) in problems.chain(&policies.problems) {
             tracing::error!("{}", self.config.edge_problem(edge, &edges, reason.clone()));
         }
+        let mut consumer_problems = deleted_callees(&queued.settings, &self.handlers);
         self.services.queued_edges.set_edges(queued.settings);
         {
             let mut exports = self.local_node.built_in_exports.lock();
@@ -160,8 +182,8 @@ impl Home {
         self.update_root();
         inventory.policies.ingress_routes = self.ingress_routes.of_every_host();
         self.placement.set_inventory_without(inventory, &removed);
-        let problems = handler_problems(&self.config, &self.handlers);
-        self.stores.queues.set_handler_problems(problems);
+        consumer_problems.extend(handler_problems(&self.config, &self.handlers));
+        self.stores.queues.set_handler_problems(consumer_problems);
         self.stores.queues.set_receivers(receivers(&self.handlers));
         self.consumers.routes_changed();
         self.spawn_removal(removed);

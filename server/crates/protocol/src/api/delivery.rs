@@ -28,25 +28,6 @@ impl DeliveryFailure {
 }
 
 impl Queue {
-    /// Returns the number of failed attempts, and of those in which nothing ran: `3 (1 returned an error), and 2 stopped`.
-    pub fn unsuccessful_attempts(&self) -> String {
-        let named = |number, outcome: Outcome| format!("{} {}", count(number), outcome.label());
-        let mut text = count(self.failed_attempts);
-        if self.returned_errors > 0 {
-            text += &format!(" ({})", named(self.returned_errors, Outcome::ReturnedError));
-        }
-
-        for (number, outcome) in [
-            (self.refused_attempts, Outcome::Refused),
-            (self.stopped_attempts, Outcome::Stopped),
-        ] {
-            if number > 0 {
-                text += &format!(", and {}", named(number, outcome));
-            }
-        }
-        text
-    }
-
     /// Returns the number of attempts in a row that did not succeed, with the last reason, if messages wait because of them.
     pub fn failing(&self) -> Option<String> {
         let last = self.last_failure.as_ref()?.text();

@@ -5,7 +5,7 @@ use leptos::prelude::*;
 use super::MessagePage;
 use crate::app::optional::OptionalSignal;
 use crate::format;
-use crate::message_content::MessageContent;
+use crate::message_content::{MessageContent, unreadable_reason};
 
 /// Returns the content: formatted JSON, text, or a download for bytes.
 pub fn card(page: MessagePage) -> AnyView {
@@ -13,12 +13,16 @@ pub fn card(page: MessagePage) -> AnyView {
     let content = Memo::new(move |_| {
         page.detail.map(|detail| {
             let detail = &detail.original;
-            (MessageContent::from_detail(detail), detail.message.body_bytes)
+            (
+                MessageContent::from_detail(detail),
+                detail.message.body_bytes,
+                unreadable_reason(detail),
+            )
         })
     });
     let file = format!("message-{}", page.id);
     (move || {
-        content.get().map(|(content, bytes)| {
+        content.get().map(|(content, bytes, unreadable)| {
             let about = format!("{}, {}", content.kind, format::size(bytes));
             let download = content.data_url();
             let text = match content.shown {
@@ -26,7 +30,7 @@ pub fn card(page: MessagePage) -> AnyView {
                     view! { <pre class="code message-text" tabindex="0" data-content="">{text}</pre> }
                         .into_any()
                 }
-                None => view! { <p class="soft">"This content is not text."</p> }.into_any(),
+                None => view! { <p class="soft">{unreadable}</p> }.into_any(),
             };
             let cut = content.is_cut.then(|| {
                 view! { <p class="small soft">"This is the beginning. The download has everything."</p> }

@@ -7,6 +7,7 @@ use leptos::task::spawn_local;
 use super::MessagePage;
 use crate::app::components::text_field::{FormError, error_of, text_field};
 use crate::json_text;
+use crate::message_content::unreadable_reason;
 use crate::message_form::{EditForm, is_call, refusal};
 
 /// State of the form.
@@ -74,7 +75,8 @@ impl FormState {
     /// Returns the field for the content, or the reason why there is none.
     fn content(self) -> AnyView {
         let Some(text) = self.form.with_untracked(|form| form.content.clone()) else {
-            return view! { <p class="small soft load-wide">"This content is not text, so only the other values can be changed."</p> }.into_any();
+            let reason = self.before.with_value(unreadable_reason);
+            return view! { <p class="small soft load-wide">{reason}" Only the other values can be changed."</p> }.into_any();
         };
         let label = if self.before.with_value(is_call) { "Arguments as JSON" } else { "Content" };
         let content = RwSignal::new(text);

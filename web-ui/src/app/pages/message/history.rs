@@ -8,10 +8,15 @@ use super::MessagePage;
 use crate::app::components::{badges, prose};
 use crate::app::optional::OptionalSignal;
 use crate::app::pages::queue::row::{moment, trace_link};
+use crate::queues::Obstacle;
+use crate::queues::message_status::MessageStatus;
 
 pub fn card(page: MessagePage) -> AnyView {
     let detail = Memo::new(move |_| page.detail.map(|detail| detail.shown.clone()));
-    let entry = move |view: fn(&MessageDetail) -> AnyView| move || detail.map(view);
+    let state = move || {
+        let obstacle = page.obstacle.get();
+        detail.map(|detail| current_state(detail, page.is_gone.get(), obstacle.as_ref()))
+    };
     let attempts = move || {
         detail.with(|detail| {
             let attempts = detail.iter().flat_map(|detail| &detail.attempts);
@@ -24,44 +29,32 @@ pub fn card(page: MessagePage) -> AnyView {
         <section class="card" aria-label="History">
             <h2>"History"</h2>
             <ul class="event-log message-history">
-                {entry(current_state)}
+                {state}
                 // A full history drops its oldest attempt, so the numbers move on.
                 <For
                     each=attempts
                     key=|(number, attempt)| (*number, attempt.ended_unix_ms)
                     children=|(number, attempt)| failed_attempt(number, &attempt)
                 />
-                {entry(sent)}
+                {move || detail.map(sent)}
             </ul>
         </section>
     }
     .into_any()
 }
 
-fn current_state(detail: &MessageDetail) -> AnyView {
+fn current_state(detail: &MessageDetail, is_gone: bool, obstacle: Option<&Obstacle>) -> AnyView {
     let message = &detail.message;
     let due = moment(message.due_unix_ms);
     let trace = trace_link(message.attempt_trace, "Trace");
-    let (class, label, text) = match message.state {
-        MessageState::Ready => (
-            "state soft",
-            "waiting",
-            format!("The next attempt is possible from {due} on."),
-        ),
-        MessageState::Leased => (
-            "state ok",
-            "processing",
-            format!("The lease ends at {due}, unless it is extended."),
-        ),
-        MessageState::Done => ("state ok", "done", String::new()),
-        MessageState::Dead => (
-            "state bad",
-            "dead",
-            "It is not tried again, unless you retry it.".to_owned(),
-        ),
+    let MessageStatus { class, label, text } = if is_gone {
+        MessageStatus::deleted(message.state)
+    } else {
+        MessageStatus::new(message.state, &due, obstacle)
     };
-    // The time of the others is in the future.
-    let time = matches!(message.state, MessageState::Done | MessageState::Dead).then_some(due);
+    // The time of the others is in the future, and that of a deletion is not known.
+    let has_ended = matches!(message.state, MessageState::Done | MessageState::Dead);
+    let time = (has_ended && !is_gone).then_some(due);
     // The trace of a failed attempt is at its own entry. Messages of earlier versions have only the last error.
     let has_own_trace = matches!(message.state, MessageState::Leased | MessageState::Done);
     let has_only_last = detail.attempts.is_empty() && message.last_error.is_some();
@@ -74,7 +67,7 @@ fn current_state(detail: &MessageDetail) -> AnyView {
         <li data-state=label>
             <time class="num-left faint">{time}</time>
             <span class=class>{label}</span>
-            <span class="event-log-text">{error}<span class="soft">{text}</span>" "{(has_own_trace || has_only_last).then_some(trace)}</span>
+            <span class="event-log-text">{error}<span class="soft">{prose::with_code(&text)}</span>" "{(has_own_trace || has_only_last).then_some(trace)}</span>
         </li>
     }
     .into_any()

@@ -182,11 +182,13 @@ impl Office {
             format_error: Arc::new(|_: &HandlerName, _: &FunctionPath, _: &[u8]| None),
         };
         let tasks = Tasks::new();
+        let consumers = Consumers::new(queues, config, &tasks);
+        consumers.start();
         Self {
             harness,
             state,
             clerk,
-            consumers: Consumers::spawn(queues, config, &tasks),
+            consumers,
             _tasks: tasks,
         }
     }

@@ -210,6 +210,50 @@ async fn first_message_waits_for_usable_handler() {
     assert_eq!(harness.ids(&name("news"), MessageState::Ready).await.len(), 1);
 }
 
+/// Sends a message to a blocked queue. Checks that it waits for this reason, while another queue is processed.
+async fn check_waits_without_attempts(harness: &ConsumerHarness, message: NewMessage, reason: &str) {
+    let blocked = message.queue.clone();
+    let other = NewMessage {
+        queue: name("cart.audit"),
+        ..call_message()
+    };
+    harness.queues().enqueue(other.clone()).await.unwrap();
+    harness.wait_for_count(&other.queue, MessageState::Done, 1).await;
+    harness.queues().enqueue(message).await.unwrap();
+    harness.queues().enqueue(other.clone()).await.unwrap();
+    harness.wait_for_count(&other.queue, MessageState::Done, 2).await;
+
+    let listed = harness.queues().detail(&blocked).await.unwrap().unwrap().queue;
+    assert_eq!((listed.ready, listed.done, listed.last_failure), (1, 0, None));
+    assert!(listed.consumer_problem.unwrap().starts_with(reason));
+}
+
+#[tokio::test]
+async fn messages_of_stopped_handler_wait_without_attempts() {
+    for (stopped, message) in [("email", call_message()), ("reader", plain_message("news"))] {
+        let harness = ConsumerHarness::new(&[FakeBehavior::Ok], with_reader(), LEASE).await;
+        let queue = message.queue.clone();
+        harness.consumers.set_stopped_handlers([handler(stopped)].into());
+        check_waits_without_attempts(&harness, message, &format!("`{stopped}` is stopped")).await;
+
+        harness.consumers.set_stopped_handlers([].into());
+        harness.wait_for_count(&queue, MessageState::Done, 1).await;
+    }
+}
+
+#[tokio::test]
+async fn calls_of_deleted_handler_wait_without_attempts() {
+    let harness = harness(&[FakeBehavior::Ok]).await;
+    let reason = "there is no handler `email`";
+    let problems = [(queue(), HandlerProblem::NoCallee(reason.to_owned()))];
+    harness.queues().set_handler_problems(problems.into());
+    check_waits_without_attempts(&harness, call_message(), reason).await;
+
+    harness.queues().set_handler_problems([].into());
+    harness.consumers.routes_changed();
+    harness.wait_for_count(&queue(), MessageState::Done, 1).await;
+}
+
 #[tokio::test]
 async fn failed_attempts_are_retried_until_tries_run_out() {
     let behaviors = [
