@@ -268,6 +268,16 @@ fn check_retries_of_a_call(home: &Home) -> TraceId {
     trace
 }
 
+#[test]
+fn first_request_after_a_restart_waits_for_the_processes() {
+    let mut home = Home::shop().placement("apart").start();
+    home.interrupt();
+    home.begin_restart(&[]);
+
+    let response = home.visitor().get("/");
+    assert!(response.status.is_success(), "{}", response.text());
+}
+
 /// A request to a stopped handler, or to one that is starting again, has not failed.
 #[test]
 fn request_that_finds_no_running_handler_is_stopped_or_refused() {

@@ -1,7 +1,7 @@
 //! Home: the node that the user starts. It has the listeners, the databases and the placement. In the mode *together*
 //! it runs all handlers.
 //!
-//! Startup order: databases, runtime, router, endpoint, listeners, handlers, placement. At the shutdown, requests in
+//! Startup order: databases, runtime, router, endpoint, API, handlers, placement, ingress. At the shutdown, requests in
 //! progress finish, consumers stop, children drain, spans are flushed, databases are closed.
 
 mod announcement;
@@ -62,7 +62,7 @@ use super::otlp::{OtlpEndpoints, OtlpListeners};
 use super::queued_edges::error_formatter;
 use super::services::{Services, read_settings};
 use super::stores::Stores;
-use super::{code_cleanup, placement_events};
+use super::{code_cleanup, data_lock, placement_events};
 use crate::cluster::home::ClusterHome;
 use crate::cluster::machine_placement::MachinePlacement;
 use crate::cluster::machines::MachineRegistry;
@@ -152,6 +152,8 @@ impl HomeConfig {
 /// A running home node.
 pub(super) struct Home {
     data: PathBuf,
+    /// True if `data` is deleted when the node ends.
+    is_temporary: bool,
     config: Arc<Config>,
     clock: Clock,
     listener_tasks: Tasks,
@@ -253,6 +255,7 @@ impl Home {
         ));
         let home = Arc::new(Self {
             data: data.to_owned(),
+            is_temporary: data_lock::is_temporary(data),
             otlp: OtlpEndpoints::new(&stores, &config, otlp, &clock),
             consumers: new_consumers(&stores, &cluster.local_node, &handlers, &listener_tasks),
             policies: Arc::new(HomePolicies::new(&config, &handlers, &cluster.nodes)),
@@ -358,12 +361,7 @@ impl Home {
         let mut folder = Folder::open(&folder_path)
             .with_context(|| format!("cannot watch `{}`", folder_path.display()))?;
         let (ingress_context, context) = self.listener_contexts();
-        // The listeners start first. While handlers load, the UI shows the progress, and the ingress replies that the
-        // node is starting.
-        self.listener_tasks.spawn(
-            "ingress",
-            serve_ingress(ingress, ingress_context, self.listener_tasks.clone()),
-        );
+        // The UI starts first, to show the progress while handlers load.
         self.listener_tasks
             .spawn("ui", serve_ui(ui, context, self.listener_tasks.clone()));
         otlp.serve(&self.otlp.receiver, &self.access, &self.listener_tasks);
@@ -380,7 +378,8 @@ impl Home {
         self.listener_tasks
             .spawn("folder", Arc::clone(self).watch_handlers(folder));
         self.forward_changes();
-        self.start_consumers_when_placed();
+        self.follow_stopped_handlers();
+        self.serve_when_placed(ingress, ingress_context);
         self.store_for_successor();
         self.remove_leftover_labs().await;
         if let Some(directory) = self.local_node.runtime.unmapped_code_directory() {
@@ -477,21 +476,31 @@ impl Home {
         });
     }
 
-    /// Delivers messages once the handlers have their first routes. Until then, an attempt would be refused, or would lose
-    /// a try because a handler that it calls is missing. A large component that is still compiled holds up no queue.
-    fn start_consumers_when_placed(self: &Arc<Self>) {
+    /// Accepts requests and delivers messages once the handlers have their first routes. Until then, a call would be
+    /// refused, or would fail because a handler that it calls is missing. Connections wait in the backlog of the socket
+    /// meanwhile. A large component that is still compiled holds up neither.
+    fn serve_when_placed(self: &Arc<Self>, ingress: Listener, context: Arc<cleave_ingress::Context>) {
         let home = Arc::clone(self);
-        self.listener_tasks.spawn("first-routes", async move {
+        self.listener_tasks.spawn("ingress", async move {
             let ended = home.listener_tasks.token();
-            let mut changes = home.placement.changes();
-            while !home.placement.is_placed() {
-                let Some(Ok(())) = ended.run_until_cancelled(changes.changed()).await else {
-                    return;
-                };
+            if ended.run_until_cancelled(home.wait_until_placed()).await == Some(true) {
+                home.consumers.start();
             }
 
-            home.consumers.start();
+            // Also during a shutdown, so that the waiting connections get an answer.
+            serve_ingress(ingress, context, home.listener_tasks.clone()).await;
         });
+    }
+
+    /// Returns false if the placement has ended before.
+    async fn wait_until_placed(&self) -> bool {
+        let mut changes = self.placement.changes();
+        while !self.placement.is_placed() {
+            if changes.changed().await.is_err() {
+                return false;
+            }
+        }
+        true
     }
 
     async fn stop(self: Arc<Self>) {

@@ -346,13 +346,18 @@ impl Home {
     }
 
     fn restart_with(&mut self, more: &[String]) {
+        self.begin_restart(more);
+        self.wait_placed(1);
+    }
+
+    /// Starts again with more arguments. Returns when the addresses are printed, which is before the handlers are placed.
+    pub(crate) fn begin_restart(&mut self, more: &[String]) {
         assert!(self.running.is_none(), "home still runs");
         let mut options = self.options.clone();
         options.arguments.extend_from_slice(more);
         let (running, api, ingress) = start(self.directory.path(), &options);
         self.running = Some(running);
         (self.api, self.ingress) = (api, ingress);
-        self.wait_placed(1);
     }
 }
 
