@@ -165,8 +165,13 @@ fn cuts(text: &str) -> Result<Vec<Cut>, String> {
 pub fn optional_rate(text: &str) -> Result<Option<f64>, String> {
     match text.trim() {
         "" => Ok(None),
-        text => number(text, RATE_MAX).map(Some),
+        text => positive_rate(text).map(Some),
     }
+}
+
+/// Parses a number of requests per second.
+pub fn positive_rate(text: &str) -> Result<f64, String> {
+    number(text.trim(), RATE_MAX)
 }
 
 /// Parses a number above 0.

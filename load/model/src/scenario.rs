@@ -40,6 +40,8 @@ pub use template::{Template, Unusable, Value};
 pub struct Scenario {
     /// Name in reports.
     pub name: String,
+    /// Name of its file, without the folder. It only describes the scenario, which stays the same in another file.
+    pub file_name: Option<String>,
     /// Timeout of a step.
     pub timeout: Duration,
     /// How often a request of an operation is sent again at once, after a timeout, a lost connection or a refusal.

@@ -40,13 +40,30 @@ pub fn truncated(text: &str, width: usize) -> String {
     text.chars().take_while(fits).chain(['…']).collect()
 }
 
-/// Names a scenario in the line about how a report was measured. A file without a name is called `scenario`.
-pub fn scenario(name: &str) -> String {
-    if name == "scenario" {
-        "unnamed scenario".to_owned()
-    } else {
-        format!("scenario \"{name}\"")
+/// Names a scenario in the line about how a report was measured. One without a name is called `scenario`, and is
+/// named after its file.
+pub fn scenario(name: &str, file: Option<&str>) -> String {
+    match (name, file) {
+        ("scenario", None) => "unnamed scenario".to_owned(),
+        ("scenario", Some(name)) | (name, _) => format!("scenario \"{name}\""),
     }
+}
+
+/// Rounds the upper end of a figure up to so many significant digits, so that it stays an upper end.
+pub fn round_up(value: f64, digits: i32) -> f64 {
+    /// Share of the last digit that is an error of floating-point arithmetic.
+    const ERROR_MAX: f64 = 1e-9;
+
+    if !value.is_normal() {
+        return value;
+    }
+    let step = 10_f64.powi(value.abs().log10().floor() as i32 + 1 - digits);
+    (value / step - ERROR_MAX).ceil() * step
+}
+
+/// Formats a time of which only the upper end is known: `<150 µs`.
+pub fn duration_bound(high_ns: f64) -> String {
+    format!("<{}", duration_f64(round_up(high_ns, 3)))
 }
 
 /// Begins a text with a capital letter.
@@ -127,6 +144,21 @@ pub fn whole_percent(share: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn upper_end_of_a_time_is_never_rounded_down() {
+        assert_eq!(
+            [150_000.0, 150_100.0, 1_234_000.0].map(duration_bound),
+            ["<150 µs", "<151 µs", "<1.24 ms"]
+        );
+    }
+
+    #[test]
+    fn scenario_without_a_name_has_that_of_its_file() {
+        assert_eq!(scenario("shop", Some("a.toml")), "scenario \"shop\"");
+        assert_eq!(scenario("scenario", Some("a.toml")), "scenario \"a.toml\"");
+        assert_eq!(scenario("scenario", None), "unnamed scenario");
+    }
 
     #[test]
     fn sentences_have_one_full_stop() {

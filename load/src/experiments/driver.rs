@@ -274,6 +274,7 @@ impl<'d> Driver<'d> {
         Report {
             schema: SCHEMA,
             scenario: options.scenario.name.clone(),
+            scenario_file: options.scenario.file_name.clone(),
             target: options.target.clone(),
             arrivals: options.arrivals,
             seed: options.seed,

@@ -47,6 +47,8 @@ pub struct Repetition {
     pub requests: RequestChoice,
     /// Checks that replace those of the run.
     pub checks: Checks,
+    /// With a rate, a ranking stays as it is, and only the size of its choice is measured.
+    pub size_for_per_s: Option<f64>,
 }
 
 /// The options of `cleave predict` that the API offers.

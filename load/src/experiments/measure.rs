@@ -52,6 +52,8 @@ pub struct Setting {
     pub sides: Vec<Side>,
     /// The plan of an earlier run of the experiment, whose schedule is sent again.
     pub repeated: Option<RunPlan>,
+    /// The report of that run, if it is a ranking of which only the size is measured.
+    pub ranked: Option<Box<Report>>,
     /// What the baseline has spent its time on.
     pub baseline_focus: Option<Focus>,
     /// True if the node has proposed the requests.
@@ -100,6 +102,10 @@ pub async fn run(
         }
         Kind::Steady | Kind::Knee(_) | Kind::Peak { .. } => {
             let measuring = async |lease: &Lease| {
+                if let Some(ranked) = &setting.ranked {
+                    return Box::pin(ranking::size_again(experiment, options, ranked, lease)).await;
+                }
+
                 let mut report = measure(experiment, setting, lease).await?;
                 if experiment.sides.rank {
                     ranking::examine_choice(experiment, setting, &mut report, lease, before_faults).await;

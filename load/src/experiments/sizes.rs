@@ -18,6 +18,7 @@ use cleave_common::statistics::OBSERVATIONS_MIN;
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::meter::Meter;
 use cleave_load_generator::open_loop::{self, OpenLoopPlan};
+use cleave_load_generator::progress::Event;
 use cleave_load_generator::rate_search::{Probe, RateSearch};
 use cleave_load_model::mix;
 use cleave_load_model::schedule::Arrivals;
@@ -105,6 +106,12 @@ pub async fn add_to(
     }
 }
 
+/// Removes the sizes from a report, with the notes about them.
+pub fn remove_from(report: &mut Report) {
+    report.sizes = None;
+    report.notes.retain(|note| !note.contains("the size "));
+}
+
 fn of_comparison(report: &Report, side: &str) -> anyhow::Result<(Sizes, Vec<ServiceUsage>)> {
     let mut results = report.placements.iter();
     let result = results
@@ -141,6 +148,9 @@ async fn measure(
     notes: &mut Vec<String>,
 ) -> anyhow::Result<(Sizes, Vec<ServiceUsage>)> {
     let name = &sides[side].name;
+    let notice = format!("Measuring the size for {} requests/s.", significant(rate_per_s));
+    (lease.sink)(&Event::Notice(notice));
+
     let whole = Driver::of_experiment(options, lease).await?;
     let mut running = Sides::new(lease, &whole.api, sides).await?;
     ensure!(running.start().await?, STOPPED);

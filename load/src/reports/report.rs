@@ -97,6 +97,9 @@ pub struct Report {
     pub modules: Vec<ModuleVersion>,
     /// Name of the scenario.
     pub scenario: String,
+    /// Name of its file, if it had one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scenario_file: Option<String>,
     /// URL of the target.
     pub target: String,
     /// Scheduled requests per second. In a comparison at several loads, `placements` and `comparisons` describe this

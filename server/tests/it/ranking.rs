@@ -120,6 +120,14 @@ fn ranking_has_the_facts_of_each_cut_and_is_stored_and_repeated_beside_the_handl
     assert_facts(&stored);
     assert_facts(&run(&home, folder, "load repeat entangled --json -").json());
 
+    // A size for a rate leaves the ranking as it is.
+    let earlier = cleave_in(folder, &["load", "show", "last", "--json"]).ok().json();
+    let sized = run(&home, folder, "load repeat last --size-for 20 --json -").json();
+    assert_eq!(sized["ranking"]["verdict"], earlier["ranking"]["verdict"]);
+    assert_eq!(sized["started_unix_ms"], earlier["started_unix_ms"]);
+    assert_eq!(sized["sizes"]["rate_per_s"], 20.0);
+    assert_eq!(sized["scenario_file"], SCENARIO_FILE);
+
     assert_eq!(home.placement(), before.0);
     assert_eq!(home.api.fetch(&endpoints::FAULTS).items, []);
     assert!(home.handlers().iter().all(|handler| handler.stats.calls == 0));

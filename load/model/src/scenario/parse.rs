@@ -113,6 +113,7 @@ impl Reader<'_> {
         self.report_uncaptured(uncaptured);
         Scenario {
             name: name.unwrap_or_else(|| "scenario".to_owned()),
+            file_name: None,
             timeout: timeout.unwrap_or(TIMEOUT_DEFAULT),
             retries: retries.unwrap_or_default(),
             variables: std::mem::take(&mut self.definitions.variables),

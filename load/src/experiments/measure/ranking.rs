@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{Context, bail, ensure};
 use cleave_load_generator::progress::Event;
 use cleave_load_model::scenario::Scenario;
 use cleave_load_model::schedule::Arrivals;
 
-use super::{FOCUS_DURATION, Setting, store_so_far};
+use super::{FOCUS_DURATION, Setting, served_handlers, store_so_far};
 use crate::experiments::compare::{RATE_MAX, UTILIZATION_MAX};
+use crate::experiments::driver::Driver;
 use crate::experiments::rank::{self, Rank};
 use crate::experiments::run::Options;
 use crate::experiments::trial::usual_rate;
@@ -16,7 +17,7 @@ use crate::experiments::{faults, sizes};
 use crate::node::lease::Lease;
 use crate::reports::experiment::{Experiment, FaultChoice};
 use crate::reports::faults::FaultKind;
-use crate::reports::report::{PlacementResult, Report};
+use crate::reports::report::{ModuleVersion, PlacementResult, Report};
 
 /// A repetition chooses its cuts and its pace anew, because they follow from the code, which may have changed.
 pub(super) async fn rank_cuts(
@@ -93,6 +94,42 @@ pub(super) async fn examine_choice(
         Box::pin(faults::add_to(report, options, plan, lease)).await;
     }
     report.changes = lease.changes().await;
+}
+
+/// Returns a stored ranking as a new run, in which only the size of its choice is measured anew. The stored figures
+/// cannot give it: they lack the home node and the idle work, and are of a light load.
+pub(super) async fn size_again(
+    experiment: &Experiment,
+    options: &Options,
+    ranked: &Report,
+    lease: &Lease,
+) -> anyhow::Result<Report> {
+    let ranking = ranked.ranking.as_ref().context("the run is no ranking")?;
+    let name = ranking.chosen().map_or(&ranking.base, |cut| &cut.side);
+    let side = ranked.sides().iter().find(|side| side.name == *name);
+    let sides = std::slice::from_ref(side.context("its plan lacks the chosen side")?);
+
+    let modules = served_handlers(options)
+        .await?
+        .into_iter()
+        .map(ModuleVersion::from);
+    ensure!(
+        Vec::from_iter(modules) == ranked.modules,
+        "the handlers have changed since this ranking; rank the cuts again"
+    );
+    Driver::of_experiment(options, lease).await?.set_up().await?;
+
+    let mut report = ranked.clone();
+    report.run = None;
+    if let Some(stored) = &mut report.experiment {
+        stored.size_for_per_s = experiment.size_for_per_s;
+    }
+    sizes::remove_from(&mut report);
+    sizes::add_to(&mut report, options, sides, 0, experiment.size_for_per_s, lease).await;
+
+    // Without a size, the run would be a mere copy. The last note says why there is none.
+    ensure!(report.sizes.is_some(), report.notes.pop().unwrap_or_default());
+    Ok(report)
 }
 
 /// Returns the time of an average request on a side. As during a fault, a rare operation has half of an equal share.

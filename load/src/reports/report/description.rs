@@ -285,7 +285,12 @@ impl Report {
                 .any(|verdict| verdict.decision == Decision::NotKnown),
             None => self.comparisons.iter().any(is_open),
         };
+        let lacks_rate = self
+            .sizes
+            .as_ref()
+            .is_some_and(|sizes| sizes.rate_per_s.is_none());
         let options = [
+            ("--size-for RATE for cores and replicas", lacks_rate),
             ("more --users", self.generator.ran_out_of_users),
             (
                 "a lower --rate",
@@ -325,8 +330,9 @@ impl Report {
         if let Some(scale) = &self.scale {
             return scale::description::details(self, scale);
         }
+        let scenario = format::scenario(&self.scenario, self.scenario_file.as_deref());
         if self.placements.is_empty() {
-            return format::scenario(&self.scenario);
+            return scenario;
         }
 
         let length = if self.comparisons.is_empty() {
@@ -343,7 +349,7 @@ impl Report {
             .placements
             .iter()
             .all(|placement| placement.operations.iter().all(|only| only.name == self.scenario));
-        let load = if is_single { self.scenario.clone() } else { format::scenario(&self.scenario) };
+        let load = if is_single { self.scenario.clone() } else { scenario };
         let rate = self.at_rate();
         match self.resilience.as_ref().map(FaultReport::details) {
             None => format!("{length}{early}{rate} · {load}"),

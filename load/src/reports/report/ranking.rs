@@ -8,7 +8,7 @@ mod tables;
 use std::collections::BTreeMap;
 
 use cleave_protocol::HandlerName;
-use cleave_report::document::{Document, Section, SideEdge, SidePicture};
+use cleave_report::document::{Cell, Document, Section, SideEdge, SidePicture, Tone};
 use cleave_report::format::{self, list, whole_percent};
 
 use super::{PlacementResult, Report, edges, loops, quality};
@@ -23,13 +23,12 @@ const TERMS: &str = "Cleave runs the same modules, called handlers, in one proce
 pub(super) fn sentences(report: &Report, ranking: &Ranking) -> Vec<String> {
     let verdict = match &ranking.verdict {
         Some(verdict) => verdict.sentence(),
-        None => "There is no verdict, because not every cut was measured.".to_owned(),
+        None => "There is no verdict, because the ranking has ended early.".to_owned(),
     };
 
     let mut sentences = vec![verdict];
     sentences.extend(
-        report
-            .resilience
+        faults_of(report, ranking)
             .iter()
             .map(FaultReport::brief)
             .filter(|text| !text.is_empty()),
@@ -55,6 +54,19 @@ fn sizes_of(report: &Report, ranking: &Ranking) -> Option<Sizes> {
         side: plain_name(ranking, &sizes.side).to_owned(),
         ..sizes.clone()
     })
+}
+
+fn faults_of(report: &Report, ranking: &Ranking) -> Option<FaultReport> {
+    let mut faults = report.resilience.clone()?;
+    let of_impacts = faults.impacts.iter_mut().map(|impact| &mut impact.side);
+    let of_busy = faults.busy.iter_mut().flat_map(|busy| {
+        let measured = busy.sides.iter_mut().map(|side| &mut side.name);
+        measured.chain([&mut busy.side])
+    });
+    for side in of_impacts.chain(of_busy) {
+        *side = plain_name(ranking, side).to_owned();
+    }
+    Some(faults)
 }
 
 /// Returns the side whose loops matter: that of the chosen cut, or else the monolith.
@@ -142,7 +154,7 @@ fn services_sentence(sizes: &Sizes) -> Option<String> {
     let services = (!services.is_empty()).then(|| services.join("; "))?;
     Some(match sizes.rate_per_s {
         Some(_) => format!("Services: {services}."),
-        None => format!("CPU time per request and memory: {services}. `--size-for RATE` calculates cores."),
+        None => format!("CPU time per request and memory: {services}."),
     })
 }
 
@@ -204,22 +216,28 @@ fn benefits_section(report: &Report, ranking: &Ranking) -> Option<Section> {
             whole_percent(share)
         )
     });
-    let isolation = chosen.surviving_share.map(|share| {
-        format!(
-            "While the process of {name} is down, {} of the requests still succeed.",
-            whole_percent(share)
-        )
-    });
 
-    let mut section = report
-        .resilience
-        .as_ref()
-        .map(FaultReport::conclusion)
-        .unwrap_or_default();
+    let faults = faults_of(report, ranking);
+    let mut section = faults.as_ref().map(FaultReport::conclusion).unwrap_or_default();
     "Benefits".clone_into(&mut section.heading);
-    section
-        .paragraphs
-        .splice(..0, scaling.into_iter().chain(isolation));
+
+    // The rounds of the ranking have killed the cut, but not the monolith, which has only one process.
+    match (chosen.surviving_share.map(whole_percent), &mut section.table) {
+        (Some(share), Some(table)) if table.columns.len() == 3 => {
+            table.row([
+                Cell::from(format!("{name} is killed")),
+                Cell::new("not measured: all handlers are down", Tone::Soft),
+                Cell::new(share, Tone::Strong),
+            ]);
+            table.rows.rotate_right(1);
+        }
+        (Some(share), _) => section.paragraphs.insert(
+            0,
+            format!("While {name} is killed, {share} of the requests still succeed."),
+        ),
+        (None, _) => {}
+    }
+    section.paragraphs.splice(..0, scaling);
     Some(section)
 }
 
@@ -246,10 +264,14 @@ fn shared_sentence(state: &SharedState) -> String {
 fn method_section(ranking: &Ranking, sizes: Option<&Sizes>) -> Section {
     let mut paragraphs = Vec::from_iter(mix_sentence(ranking));
     if !ranking.cuts.is_empty() {
+        let kills = if ranking.verdict.is_some() {
+            " Then it killed the process of each cut."
+        } else {
+            ""
+        };
         paragraphs.push(format!(
-            "Cleave ran the monolith and {} side by side, and sent the same requests to each in turns. Rare operations \
-             were sent more often, and the figures are weighted back to the usual mix. Then it killed the process of \
-             each cut. Intervals have 95 % confidence.",
+            "Cleave ran the monolith and {} side by side, and sent the same requests to each in turns. Each operation \
+             had its own turns, and the figures are weighted to the usual mix.{kills} Intervals have 95 % confidence.",
             format::plural(ranking.cuts.len() as u64, "cut", "cuts")
         ));
         paragraphs.push(

@@ -75,7 +75,7 @@ pub(in crate::reports) fn details(run: &Report, report: &ScaleReport) -> String 
         plural(run.rounds as u64, "round", "rounds"),
         run.block_seconds,
         plural(report.users as u64, "user", "users"),
-        cleave_report::format::scenario(&run.scenario),
+        cleave_report::format::scenario(&run.scenario, run.scenario_file.as_deref()),
         run.machine.run_details(run.seed, run.interrupted)
     )
 }

@@ -69,7 +69,7 @@ impl Sizes {
                 ),
                 (
                     "#replicas",
-                    "Calculated: one for each core, if the service can have replicas.",
+                    "Calculated: one for each core, as far as the service can have replicas.",
                 ),
             ]);
         }
@@ -159,7 +159,7 @@ impl Sizes {
         let mut sentences = match self.rate_per_s {
             None => vec![format!(
                 "The figures are from {requests} of the comparison at {measured}/s, where idle work and tracing inflate \
-                 the CPU time. --size-for RATE measures near that rate, and calculates cores and replicas."
+                 the CPU time. Cores and replicas need a measurement for a rate that you name."
             )],
             Some(_) => vec![format!(
                 "CPU time and memory are from {requests} of the scenario's own mix, which {} served alone at \
@@ -197,7 +197,7 @@ impl ServiceUsage {
     pub(crate) fn cpu_time_text(&self) -> Option<String> {
         let seconds = self.cpu_seconds_per_request?;
         Some(match self.cpu_seconds_interval {
-            Some((_, high)) if high - seconds >= seconds => format!("<{}", cpu_time(high)),
+            Some((_, high)) if high - seconds >= seconds => format::duration_bound(high * 1e9),
             Some((_, high)) => format::pair(&cpu_time(seconds), "±", &cpu_time(high - seconds)),
             None => cpu_time(seconds),
         })
@@ -297,8 +297,8 @@ pub(crate) fn usage_section(report: &Report) -> Option<Section> {
         ""
     };
     let remark = format!(
-        "{mix}The home node serves all sides, and is part of none. --size-for RATE measures it too, with the scenario's \
-         own mix, and calculates cores and replicas."
+        "{mix}The home node serves all sides, and is part of none. A size for a rate that you name includes it, and has \
+         cores and replicas for the scenario's own mix."
     );
     let section = Section::with_table("CPU time and memory of each service", table).introduced_by([remark]);
     let has_services = report.placements.iter().any(|side| !side.services.is_empty());
@@ -309,22 +309,24 @@ fn calculated(figure: impl std::fmt::Display) -> String {
     format!("≈{figure}")
 }
 
-/// Formats calculated cores with two digits. A measurement of a few seconds gives no more.
+/// Formats the cores to provide. They are an upper end, so they are rounded up.
 pub(crate) fn cores_text(cores: f64) -> String {
-    let rounded: f64 = format!("{cores:.1e}").parse().unwrap_or(cores);
-    if (1.0..10.0).contains(&rounded) {
-        format!("≈{rounded:.1}")
-    } else {
-        calculated(rounded)
-    }
+    calculated(two_digits(format::round_up(cores, 2)))
 }
 
+/// Both ends are rounded outwards.
 fn cores_range((low, high): (f64, f64)) -> String {
-    let [low, high] = [low, high].map(cores_text);
-    if low == high {
-        low
+    let [low, high] = [-format::round_up(-low, 2), format::round_up(high, 2)].map(two_digits);
+    calculated(if low == high { low } else { format!("{low} to {high}") })
+}
+
+/// A measurement of a few seconds gives no more digits.
+fn two_digits(cores: f64) -> String {
+    let rounded: f64 = format!("{cores:.1e}").parse().unwrap_or(cores);
+    if (1.0..10.0).contains(&rounded) {
+        format!("{rounded:.1}")
     } else {
-        format!("{low} to {}", high.trim_start_matches('≈'))
+        rounded.to_string()
     }
 }
 

@@ -98,17 +98,17 @@ fn size_follows_from_the_upper_end_and_counts_idle_work_once() {
         .unwrap()
         .to_document();
     for text in [document.to_screen(), document.to_markdown(), document.to_html()] {
-        for expected in ["needs ≈8.8 cores", "4.00 ± 1.00 ms", "≈5.5 to 8.8", "≈9"] {
+        for expected in ["needs ≈8.9 cores", "4.00 ± 1.00 ms", "≈5.5 to 8.9", "≈9"] {
             assert!(words(&text).contains(expected), "{expected}\n{text}");
         }
     }
 }
 
 #[test]
-fn cores_have_two_digits() {
+fn cores_are_rounded_up_to_two_digits() {
     assert_eq!(
-        [0.0417, 0.996, 9.34, 9.96, 36.8, 1_234.0].map(cores_text),
-        ["≈0.042", "≈1.0", "≈9.3", "≈10", "≈37", "≈1200"]
+        [0.0, 0.0417, 0.1 + 0.2, 0.996, 9.34, 9.96, 10.5, 1_234.0].map(cores_text),
+        ["≈0", "≈0.042", "≈0.3", "≈1.0", "≈9.4", "≈10", "≈11", "≈1300"]
     );
 }
 

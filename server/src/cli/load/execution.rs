@@ -36,6 +36,8 @@ pub(super) struct Execution {
     pub(super) output: OutputArgs,
     /// The plan of the run to repeat, and its scenario with the secret values.
     pub(super) repeated: Option<(RunPlan, Scenario)>,
+    /// The report of that run, if it is a ranking of which only the size is measured.
+    pub(super) ranked: Option<Box<Report>>,
     /// The runs that the experiment names as its baseline, once they are read.
     pub(super) baseline: Option<Baseline>,
 }
@@ -65,6 +67,7 @@ impl Execution {
             node: NodeKind::Running,
             output,
             repeated: None,
+            ranked: None,
             baseline: None,
         }
     }
@@ -223,6 +226,7 @@ impl Execution {
             options,
             sides,
             repeated,
+            ranked: self.ranked.clone(),
             baseline_focus: baseline.and_then(|baseline| baseline.newest().focus().cloned()),
             has_proposed_requests: requests.is_proposed,
             is_demo: self.is_demo(),

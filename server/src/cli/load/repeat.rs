@@ -6,6 +6,7 @@ use clap::Args;
 use cleave_config::CONFIG_BYTES_MAX;
 use cleave_load::experiments::job::Repetition;
 use cleave_load::node::api::Api;
+use cleave_load::reports::experiment::values::rate;
 use cleave_load::reports::experiment::{Experiment, RequestChoice};
 use cleave_load::reports::plan::RunPlan;
 use cleave_load::reports::report::UNKNOWN_SAMPLING;
@@ -60,6 +61,10 @@ pub(super) struct RepeatArgs {
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
 
+    /// Keep the verdict of a ranking, and only measure its cores and replicas for so many requests per second
+    #[arg(long, value_name = "RATE", value_parser = rate)]
+    size_for: Option<f64>,
+
     #[command(flatten)]
     checks: CheckArgs,
 
@@ -87,6 +92,7 @@ impl RepeatArgs {
                 ..RequestChoice::default()
             },
             checks: self.checks.into(),
+            size_for_per_s: self.size_for,
         };
         let server = self.server.clone().unwrap_or(usual_server);
         let mut execution = execution(repetition, server, self.output)?;
@@ -128,17 +134,29 @@ pub(super) fn execution(
         run,
         requests,
         checks,
+        size_for_per_s,
     } = repetition;
     let folder = &output.saving.folder;
     let report = folder.find(&run)?;
     let mut experiment = Experiment::of_run(&report);
 
     let fail = |reason: &str| failed!("cannot repeat `{run}`: {reason}");
+    let ranked = size_for_per_s.map(|_| Box::new(report.clone()));
+    let verdict = report
+        .ranking
+        .as_ref()
+        .and_then(|ranking| ranking.verdict.as_ref());
+    if ranked.is_some() && verdict.is_none() {
+        return Err(fail("only a ranking with a verdict can get a size afterwards"));
+    }
+    experiment.size_for_per_s = size_for_per_s.or(experiment.size_for_per_s);
+
     let plan = report.plan.ok_or_else(|| fail("its report has no `plan`"))?;
     let original = original_scenario(&requests, &plan).map_err(Error::failed)?;
-    let scenario = plan
+    let mut scenario = plan
         .scenario(original)
         .map_err(|error| fail(&format!("{error:#}")))?;
+    scenario.file_name = report.scenario_file;
 
     // The numbers and names in a file are those of another folder of runs.
     let stored = &mut experiment.checks;
@@ -156,6 +174,7 @@ pub(super) fn execution(
     experiment.requests = requests;
     let mut execution = Execution::new(experiment, server, output);
     execution.repeated = Some((plan, scenario));
+    execution.ranked = ranked;
     if let Some(missing) = missing {
         execution.sink()(&Event::Notice(format!(
             "The baseline `{missing}` of the earlier run is not stored here, so this run is not checked against it."

@@ -24,8 +24,10 @@ fn parse_file(path: &Path) -> Result<Scenario, InvalidInput> {
     let text = read_text(path, CONFIG_BYTES_MAX)
         .map_err(|error| invalid!("cannot read the scenario `{}`: {error}", path.display()))?;
     let folder = Folder(path.parent().unwrap_or(path));
-    Scenario::parse_with(&text, &folder)
-        .map_err(|problems| describe(&format!("`{}`", path.display()), &text, problems))
+    let mut scenario = Scenario::parse_with(&text, &folder)
+        .map_err(|problems| describe(&format!("`{}`", path.display()), &text, problems))?;
+    scenario.file_name = path.file_name().map(|name| name.to_string_lossy().into_owned());
+    Ok(scenario)
 }
 
 /// Parses a scenario from another person. It gets no files and no environment.

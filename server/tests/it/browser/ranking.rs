@@ -39,6 +39,7 @@ fn chosen_cut_is_applied_unless_the_handlers_have_changed() {
         follow_ranking(&mut page).await;
         read_report(&mut page, &home).await;
 
+        page.wait_for("[data-action='name-rate']:disabled").await;
         page.press_by_keyboard("[data-action='show-cut']").await;
         page.wait_for("[data-cut='waiting']").await;
         assert!(page.texts("[data-action='apply-cut']").await.is_empty());

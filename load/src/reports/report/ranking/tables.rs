@@ -143,9 +143,7 @@ fn standing(judgement: Option<&Judgement>) -> Cell {
 fn added(change: Option<Change>) -> String {
     match change.and_then(|change| Some((change.added_ns, change.interval_ns?))) {
         None => UNKNOWN.to_owned(),
-        Some((_, (low_ns, high_ns))) if low_ns <= 0.0 && high_ns >= 0.0 => {
-            format!("<{}", format::duration_f64(high_ns))
-        }
+        Some((_, (low_ns, high_ns))) if low_ns <= 0.0 && high_ns >= 0.0 => format::duration_bound(high_ns),
         Some((added_ns, _)) => format::signed_duration(added_ns),
     }
 }

@@ -7,6 +7,7 @@ use cleave_protocol::api::placement::Placement;
 
 use super::*;
 use crate::reports::changed_answers::ChangedAnswers;
+use crate::reports::faults::{FaultKind, Impact};
 use crate::reports::ranking::{LeftOut, OperationChange};
 use crate::reports::report::tests::comparison;
 use crate::reports::sizes::ServiceUsage;
@@ -224,6 +225,55 @@ fn page_has_its_parts_in_order_and_the_map_of_the_cut() {
         document
             .to_html()
             .contains("Processes: frontend with cart; catalog")
+    );
+}
+
+#[test]
+fn benefits_have_the_kill_of_the_cut_and_the_plain_names_of_the_sides() {
+    let slow = |side: &str| Impact {
+        side: side.to_owned(),
+        fault: FaultKind::Slow,
+        handlers: vec!["catalog".parse().unwrap()],
+        success_share: Some(0.5),
+        ..Impact::default()
+    };
+    let mut report = with_three_cuts();
+    report.resilience = Some(FaultReport {
+        impacts: ["together", "catalog-apart"].map(slow).into(),
+        ..FaultReport::default()
+    });
+
+    let markdown = report.to_document().to_markdown();
+    for expected in [
+        "| the monolith | the split |",
+        "| catalog is killed |",
+        "| catalog is slow |",
+    ] {
+        assert!(markdown.contains(expected), "{expected}\n{markdown}");
+    }
+}
+
+#[test]
+fn only_a_terminal_names_the_option_for_a_size() {
+    let mut report = with_three_cuts();
+    report.sizes = Some(sizes(None));
+
+    let document = report.to_document();
+    assert!(document.to_screen().contains("--size-for RATE"));
+    for page in [document.to_html(), document.to_markdown()] {
+        assert!(!page.contains("size-for"), "{page}");
+    }
+}
+
+#[test]
+fn stopped_ranking_claims_no_kills() {
+    let mut ranking = with_three_cuts().ranking.unwrap();
+    ranking.verdict = None;
+    assert!(
+        !method_section(&ranking, None)
+            .paragraphs
+            .concat()
+            .contains("killed")
     );
 }
 

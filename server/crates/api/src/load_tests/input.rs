@@ -50,6 +50,7 @@ pub(super) fn task(
             run: run.to_string(),
             requests,
             checks: checks(request, &mut options)?,
+            size_for_per_s: options.value("size-for", values::rate)?,
         })),
         None => Task::Experiment(Box::new(experiment(request, requests, &mut options)?)),
     };

@@ -29,6 +29,18 @@ fn error(request: &LoadTestRequest) -> String {
     task(request, None, None).unwrap_err().reason
 }
 
+#[test]
+fn repetition_takes_a_rate_for_the_size() {
+    let request = LoadTestRequest {
+        repeat: Some(7),
+        ..LoadTestRequest::default()
+    };
+    let Ok(Task::Repetition(repetition)) = task(&request.with_sizes_for(Some(500.0)), None, None) else {
+        panic!("no repetition");
+    };
+    assert_eq!(repetition.size_for_per_s, Some(500.0));
+}
+
 fn with_options(options: &[(&str, &str)]) -> LoadTestRequest {
     let owned = |&(name, value): &(&str, &str)| (name.to_owned(), value.to_owned());
     LoadTestRequest {

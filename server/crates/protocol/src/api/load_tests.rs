@@ -98,6 +98,7 @@ pub struct LoadTestRequest {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub predict: bool,
     /// Number of a stored run to repeat. It can be combined with `name`, `thresholds` and the option `baseline`.
+    /// With the option `size-for`, the run must be a ranking, and only the size of its choice is measured.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repeat: Option<u32>,
     /// Further options of the command without their dashes, such as `{"peak": "3"}`. Values are written as on the

@@ -1,4 +1,5 @@
 //! "Measure again": repeats the run of the open report, and then shows what has changed, or the new ranking.
+//! "Size for a rate" repeats only the size of a ranking.
 
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::load_runs::LoadRun;
@@ -13,6 +14,8 @@ use crate::app::focus::focus;
 use crate::app::live::live;
 use crate::app::optional::OptionalSignal;
 use crate::headlines::sentence;
+use crate::load_form::positive_rate;
+use crate::load_form::subjects::SIZE_FOR;
 use crate::load_test;
 use crate::route::Route;
 
@@ -49,7 +52,7 @@ impl MeasureAgain {
         Effect::new(move |_| {
             if is_requested.get() {
                 spawn_local(async move {
-                    let started = repeat(run, test).await;
+                    let started = repeat(run, test, None).await;
                     let _ = refusal.try_set(started.err().map(|reason| sentence(&reason)));
                     self.0.set(false);
                     request_animation_frame(|| _ = focus(".load-current"));
@@ -75,8 +78,37 @@ impl MeasureAgain {
     }
 }
 
+/// Returns the form that sizes the choice of a ranking. [`MeasureAgain::follow`] shows its progress.
+pub(super) fn size_form(run: u32, test: CurrentTest) -> AnyView {
+    let text = RwSignal::new(String::new());
+    let refusal = RwSignal::new(None);
+    let submit = move |event: leptos::ev::SubmitEvent| {
+        event.prevent_default();
+        match positive_rate(&text.get_untracked()) {
+            Err(reason) => refusal.set(Some(reason)),
+            Ok(rate_per_s) => spawn_local(async move {
+                let started = repeat(run, test, Some(rate_per_s)).await;
+                let _ = refusal.try_set(started.err().map(|reason| sentence(&reason)));
+                request_animation_frame(|| _ = focus(".load-current"));
+            }),
+        }
+    };
+
+    let is_blocked = move || test.is_some_and(load_test::is_measuring);
+    let reason = move || is_blocked().then_some("A measurement is running");
+    view! {
+        <form class="small request-size" on:submit=submit>
+            <input name="size-rate" inputmode="decimal" autocomplete="off" placeholder="requests/s" aria-label=SIZE_FOR.label
+                on:input=move |event| text.set(event_target_value(&event)) />
+            <button class="btn small" type="submit" data-action="name-rate" disabled=is_blocked title=reason>"Size for a rate"</button>
+            {prose::alert(refusal)}
+        </form>
+    }
+    .into_any()
+}
+
 /// Starts the experiment of a run again. The run has everything for that, but a name is not inherited.
-async fn repeat(run: u32, test: CurrentTest) -> Result<u64, String> {
+async fn repeat(run: u32, test: CurrentTest, size_for_per_s: Option<f64>) -> Result<u64, String> {
     progress::end_if(|test| test.is_traffic || test.run == Some(run)).await;
     // If the runs cannot be read, the repetition fails too and names the reason.
     let request = LoadTestRequest {
@@ -84,7 +116,7 @@ async fn repeat(run: u32, test: CurrentTest) -> Result<u64, String> {
         name: stored_run(run).await.and_then(|stored| stored.name),
         ..LoadTestRequest::default()
     };
-    progress::start(test, &request).await
+    progress::start(test, &request.with_sizes_for(size_for_per_s)).await
 }
 
 /// Returns the entry of a run in the list of all, if that can be read.

@@ -11,17 +11,14 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use super::progress::{self, CurrentTest, LoadStatus};
-use super::repetition::{MeasureAgain, stored_run};
+use super::repetition::{MeasureAgain, size_form, stored_run};
 use crate::app::components::report_frame::report_frame;
 use crate::app::components::{async_state, badges, confirm, prose};
 use crate::app::live::{FetchState, fetch_on_connect, follow, store_result};
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
-use crate::app::pages::map::LastChange;
 use crate::app::version::Version;
 use crate::app::{api, shell};
-use crate::first_steps::Question;
-use crate::load_form::LoadForm;
 use crate::load_test;
 use crate::map::cut;
 use crate::route::{MapUrl, Route};
@@ -194,7 +191,7 @@ pub fn page(id: u32, baseline: Option<u32>) -> AnyView {
         {again.follow(id, test)}
         {move || is_incomplete.get().then(|| benefits_follow(test))}
         {move || error().map(|error| view! { <p class="bad small" role="alert">{prose::with_code(&error)}</p> })}
-        {move || (is_ranking.get() && exists.get()).then(|| ranking_links(id, summary))}
+        {move || (is_ranking.get() && exists.get()).then(|| ranking_links(id, summary, test))}
         {move || summary.map(|summary| trace_links(summary.error_traces.clone()))}
         {async_state::single(summary, move || run.read(), move || frame.into_any())}
     }
@@ -225,8 +222,8 @@ async fn fetch_summary(run: u32, baseline: Option<u32>) -> Result<LoadSummary, P
     api::fetch(&endpoints::LOAD_RUN_SUMMARY.at(run)).await
 }
 
-/// Links a ranking to the map, where its cut can be applied, and to the form that names a rate for its sizes.
-fn ranking_links(run: u32, summary: RwSignal<FetchState<LoadSummary>>) -> AnyView {
+/// Links a ranking to the map, where its cut can be applied, and offers its size for a rate.
+fn ranking_links(run: u32, summary: RwSignal<FetchState<LoadSummary>>, test: CurrentTest) -> AnyView {
     let map_link = move |chosen: &ChosenCut| {
         let map = Route::Map(MapUrl {
             cut_of_run: Some(run),
@@ -239,21 +236,11 @@ fn ranking_links(run: u32, summary: RwSignal<FetchState<LoadSummary>>) -> AnyVie
         .into_any()
     };
 
-    let form: RwSignal<LoadForm> = expect_context();
-    let change: LastChange = expect_context();
-    let prepare = move |_| {
-        let question = Question::of_ranking(Vec::new());
-        form.set(LoadForm::for_question(
-            &question,
-            change.scenario(),
-            String::new(),
-        ));
-    };
     view! {
-        <p class="buttons load-cut">
+        <div class="buttons load-cut">
             {move || summary.and_then(|summary| summary.cut.as_ref().map(map_link))}
-            <a class="btn small" data-action="name-rate" href="/load" on:click=prepare>"Size for a rate"</a>
-        </p>
+            {size_form(run, test)}
+        </div>
     }
     .into_any()
 }

@@ -98,12 +98,6 @@ impl LastChange {
         self.measurement.set(Measurement::Choosing(None));
     }
 
-    /// Returns the requests that the user has last chosen, as a scenario. It is empty if the node has chosen them.
-    pub fn scenario(self) -> String {
-        let lines = self.last_choice.get_value();
-        if lines.is_empty() { String::new() } else { scenario_for(&lines) }
-    }
-
     fn ask(self, question: Question) {
         // The last choice says nothing about a split of only other handlers.
         let is_unrelated = |last: Question| {
