@@ -82,35 +82,51 @@ fn preferred_hue(name: &HandlerName) -> usize {
     (hash >> 8) as usize % HUES
 }
 
-/// Returns the text colour with the higher contrast ratio (WCAG 2.2, "relative luminance"): white or nearly black. The
-/// background is `fill` with an opacity from 0 to 1 over `surface`. Colours have the form `rgb(12, 166, 120)`, as the
-/// browser computes them.
+/// Opacity of the surface's colour between a label and bars that have no single colour.
+pub const VEIL_OPACITY: f64 = 0.72;
+
+/// Red, green and blue, from 0 to 255.
+type Rgb = [f64; 3];
+
+/// Returns white or black, whichever has the higher contrast. That is above 4.5:1 on any background, which a dark grey
+/// would miss. The background is `fill` with an opacity from 0 to 1 over `surface`. Colours have the form
+/// `rgb(12, 166, 120)`, as the browser computes them.
 pub fn text_colour_on(fill: &str, opacity: f64, surface: &str) -> &'static str {
-    const LIGHT: &str = "#ffffff";
-    const DARK: &str = "#14171c";
-    const DARK_LUMINANCE: f64 = 0.008;
-    let Some(fill) = parse_rgb(fill) else { return LIGHT };
-    let under = parse_rgb(surface).unwrap_or(fill);
-    let linear = |channel: f64| {
+    const WHITE: &str = "#ffffff";
+    const BLACK: &str = "#000000";
+    let Some(fill) = parse_rgb(fill) else { return WHITE };
+    let seen = blend(fill, opacity, parse_rgb(surface).unwrap_or(fill));
+    if contrast([255.0; 3], seen) >= contrast([0.0; 3], seen) {
+        WHITE
+    } else {
+        BLACK
+    }
+}
+
+fn blend(over: Rgb, opacity: f64, under: Rgb) -> Rgb {
+    std::array::from_fn(|at| over[at] * opacity + under[at] * (1.0 - opacity))
+}
+
+/// Returns the contrast ratio of WCAG 2.2, from 1 to 21.
+fn contrast(one: Rgb, other: Rgb) -> f64 {
+    let (one, other) = (luminance(one), luminance(other));
+    (one.max(other) + 0.05) / (one.min(other) + 0.05)
+}
+
+fn luminance(colour: Rgb) -> f64 {
+    let [red, green, blue] = colour.map(|channel| {
         let share = channel / 255.0;
         if share <= 0.04045 {
             share / 12.92
         } else {
             ((share + 0.055) / 1.055).powf(2.4)
         }
-    };
-    let seen = |at: usize| linear(fill[at] * opacity + under[at] * (1.0 - opacity));
-    let luminance = 0.2126 * seen(0) + 0.7152 * seen(1) + 0.0722 * seen(2);
-    let ratio = |a: f64, b: f64| (a.max(b) + 0.05) / (a.min(b) + 0.05);
-    if ratio(1.0, luminance) >= ratio(DARK_LUMINANCE, luminance) {
-        LIGHT
-    } else {
-        DARK
-    }
+    });
+    0.2126 * red + 0.7152 * green + 0.0722 * blue
 }
 
 /// Parses `rgb(…)` or `rgba(…)` to red, green and blue.
-fn parse_rgb(colour: &str) -> Option<[f64; 3]> {
+fn parse_rgb(colour: &str) -> Option<Rgb> {
     let inner = colour.split_once('(')?.1.split(')').next()?;
     let mut numbers = inner
         .split([',', ' ', '/'])
@@ -185,11 +201,79 @@ mod tests {
         let white = "rgb(255, 255, 255)";
         let black = "rgb(20, 23, 28)";
         assert_eq!(text_colour_on("rgb(174, 62, 201)", 1.0, white), "#ffffff");
-        assert_eq!(text_colour_on("rgb(184, 182, 172)", 1.0, white), "#14171c");
-        assert_eq!(text_colour_on("rgb(116, 184, 22)", 0.62, white), "#14171c");
+        assert_eq!(text_colour_on("rgb(184, 182, 172)", 1.0, white), "#000000");
+        assert_eq!(text_colour_on("rgb(116, 184, 22)", 0.62, white), "#000000");
         // A transparent colour is light over white, but dark over black.
-        assert_eq!(text_colour_on("rgb(91, 108, 255)", 0.3, white), "#14171c");
+        assert_eq!(text_colour_on("rgb(91, 108, 255)", 0.3, white), "#000000");
         assert_eq!(text_colour_on("rgba(91 108 255 / 1)", 0.3, black), "#ffffff");
         assert_eq!(text_colour_on("", 1.0, ""), "#ffffff");
+    }
+
+    /// Positions in `light-dark(…)`.
+    const THEMES: [usize; 2] = [0, 1];
+
+    fn from_hex(digits: &str) -> Rgb {
+        [0, 2, 4].map(|at| f64::from(u8::from_str_radix(&digits[at..at + 2], 16).unwrap()))
+    }
+
+    /// Returns all colours that the stylesheet gives to a property.
+    fn tokens(name: &str, theme: usize) -> Vec<Rgb> {
+        let colour = |rest: &str| {
+            let value = rest.split(';').next().unwrap();
+            let colours = Vec::from_iter(value.split('#').skip(1).map(from_hex));
+            colours[theme.min(colours.len() - 1)]
+        };
+        let stylesheet = include_str!("../style/tokens.css");
+        stylesheet
+            .split(&format!(" --{name}: "))
+            .skip(1)
+            .map(colour)
+            .collect()
+    }
+
+    fn bar_colours(theme: usize) -> Vec<Rgb> {
+        let colours = ["hue", "bad", "st-queue", "st-travel"].map(|name| tokens(name, theme));
+        assert_eq!(colours[0].len(), HUES + 1);
+        colours.concat()
+    }
+
+    /// Returns the backgrounds of a row of the waterfall: plain, under the pointer, and chosen.
+    fn row_colours(theme: usize) -> [Rgb; 3] {
+        let [surface, hair, seam] = ["surface", "hair", "seam"].map(|name| tokens(name, theme)[0]);
+        [surface, blend(hair, 0.6, surface), blend(seam, 0.11, surface)]
+    }
+
+    fn assert_readable(text: Rgb, background: Rgb) {
+        let ratio = contrast(text, background);
+        assert!(ratio >= 4.5, "{text:?} on {background:?} has {ratio:.2}:1");
+    }
+
+    #[test]
+    fn labels_beside_bars_are_readable_in_both_themes() {
+        for theme in THEMES {
+            for text in ["ink", "soft", "faint", "bad"] {
+                for row in row_colours(theme) {
+                    assert_readable(tokens(text, theme)[0], row);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn labels_on_bars_are_readable_in_both_themes() {
+        let css = |[red, green, blue]: Rgb| format!("rgb({red}, {green}, {blue})");
+        for theme in THEMES {
+            let [surface, ink] = ["surface", "ink"].map(|name| tokens(name, theme)[0]);
+            for bar in bar_colours(theme) {
+                // The flame graph has transparent bars.
+                for opacity in (0..=100).map(|percent| f64::from(percent) / 100.0) {
+                    let text = text_colour_on(&css(bar), opacity, &css(surface));
+                    assert_readable(from_hex(&text[1..]), blend(bar, opacity, surface));
+                }
+            }
+            for under in bar_colours(theme).into_iter().chain(row_colours(theme)) {
+                assert_readable(ink, blend(surface, VEIL_OPACITY, under));
+            }
+        }
     }
 }

@@ -6,7 +6,7 @@ use super::canvas::{CHAR_WIDTH, Canvas, TextStyle};
 use super::colours::Colours;
 use super::{AXIS_HEIGHT, Chart, ROW_HEIGHT};
 use crate::format;
-use crate::palette::text_colour_on;
+use crate::palette::{VEIL_OPACITY, text_colour_on};
 use crate::waterfall::Zoom;
 use crate::waterfall::row_cache::RowRef;
 use crate::waterfall::ticks::{tick_label, ticks};
@@ -137,7 +137,8 @@ impl RowPainter<'_> {
         };
         pen.fill(fill);
         pen.bar(inner.0, self.y + 9.0, inner.1, 15.0, 4.0);
-        if !row_ref.outcome().is_success() && inner.1 > 8.0 {
+        let is_hatched = !row_ref.outcome().is_success() && inner.1 > 8.0;
+        if is_hatched {
             pen.alpha(0.45);
             pen.hatch(inner.0, self.y + 9.0, inner.1, 15.0, &colours.surface);
             pen.alpha(1.0);
@@ -152,7 +153,12 @@ impl RowPainter<'_> {
         if let Some(outcome) = row_ref.outcome_text() {
             text += &format!(" · {}", format::shortened(&outcome, OUTCOME_CHARS_MAX));
         }
-        self.draw_label(text, (outer, inner), (colours, fill, 1.0));
+        self.draw_label(
+            text,
+            (outer, inner),
+            colours,
+            (!is_hatched).then_some(fill.as_str()),
+        );
     }
 
     fn draw_repeats(&self, row_ref: RowRef<'_>, outer: (f64, f64), colours: &Colours) {
@@ -175,15 +181,17 @@ impl RowPainter<'_> {
             failed => format!(", {} failed", format::count(failed)),
         };
         let text = format!("{} in total{failed}", format::duration(repeats.total_ns));
-        self.draw_label(text, (outer, outer), (colours, &self.hue, REPEATS_OPACITY));
+        self.draw_label(text, (outer, outer), colours, None);
     }
 
-    /// Draws the label right of the bar, left of it or on it, wherever there is room.
+    /// Draws the label right of the bar, left of it or on it, wherever there is room. `plain_fill` is the colour of a bar
+    /// that has only one.
     fn draw_label(
         &self,
         text: String,
         (outer, inner): ((f64, f64), (f64, f64)),
-        (colours, fill, opacity): (&Colours, &str, f64),
+        colours: &Colours,
+        plain_fill: Option<&str>,
     ) {
         let pen = self.pen;
         let y = self.y + ROW_HEIGHT / 2.0;
@@ -193,8 +201,10 @@ impl RowPainter<'_> {
             right + 7.0
         } else if outer.0 - width > 8.0 {
             outer.0 - width - 7.0
-        } else if inner.1.min(pen.width - inner.0.max(0.0)) > width + 14.0 {
-            pen.fill(text_colour_on(fill, opacity, &colours.surface));
+        } else if let Some(fill) = plain_fill
+            && inner.1.min(pen.width - inner.0.max(0.0)) > width + 14.0
+        {
+            pen.fill(text_colour_on(fill, 1.0, &colours.surface));
             pen.text(&text, inner.0.max(0.0) + 7.0, y, TextStyle::Bold);
             return;
         } else {
@@ -214,10 +224,10 @@ impl RowPainter<'_> {
         let pen = self.pen;
         let y = self.y + ROW_HEIGHT / 2.0;
         pen.fill(&colours.surface);
-        pen.alpha(0.72);
+        pen.alpha(VEIL_OPACITY);
         pen.rect(x - 3.0, y - 8.0, width + 6.0, 16.0);
         pen.alpha(1.0);
-        pen.fill(&colours.soft);
+        pen.fill(&colours.ink);
         pen.text(text, x, y, TextStyle::Plain);
     }
 
