@@ -1,13 +1,15 @@
 //! `EdgeId`: the identity of an edge. Caller and interface are not enough, because several handlers can export one
 //! interface, as all web handlers do.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use cleave_protocol::api::edge_costs::EdgeCost;
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::history::EdgeHistory;
 use cleave_protocol::api::traces::TraceQuery;
-use cleave_protocol::{EdgePattern, HandlerName, InterfaceName, KnownEdge, edge_name, http_call};
+use cleave_protocol::{
+    EdgeName, EdgePattern, HandlerName, InterfaceName, KnownEdge, builtin, edge_name, http_call,
+};
 
 /// Calls from one handler to one interface of another.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -84,6 +86,33 @@ impl EdgeId {
     }
 }
 
+/// Returns `cart → state` for the name that traces have for an edge. That name lacks the callee, by which all pages
+/// call the edge, so it comes from the `known` edges.
+pub fn label(name: &EdgeName, known: &[EdgeId]) -> String {
+    let EdgeName { caller, interface } = name;
+    let is_meant = |edge: &&EdgeId| edge.caller == *caller && interface.covers(&edge.interface);
+    let meant = Vec::from_iter(known.iter().filter(is_meant));
+
+    let callees = BTreeSet::from_iter(meant.iter().map(|edge| edge.callee.as_str()));
+    let callees = if callees.is_empty() {
+        // Providers are known for interfaces with a version, whichever it is.
+        let provider = builtin::provider(&format!("{}@", interface.unversioned()));
+        provider
+            .map_or(interface.last_word(), HandlerName::as_str)
+            .to_owned()
+    } else {
+        Vec::from_iter(callees).join(", ")
+    };
+
+    match meant
+        .iter()
+        .find_map(|edge| edge.distinction(known.iter().cloned()))
+    {
+        Some(distinction) => format!("{caller} → {callees} ({distinction})"),
+        None => format!("{caller} → {callees}"),
+    }
+}
+
 /// Puts edges in the order in which they are `shown`. New ones come last.
 pub fn keep_order(shown: &[EdgeId], edges: &mut [EdgeId]) {
     let places: HashMap<&EdgeId, usize> = shown.iter().zip(0..).collect();
@@ -117,6 +146,37 @@ mod tests {
         assert_eq!(
             distinctions,
             [None, Some("HTTP".into()), Some("app:users/login".into())]
+        );
+    }
+
+    #[test]
+    fn edge_of_a_trace_is_called_by_its_callee() {
+        let label_of =
+            |interface: &str, known: &[EdgeId]| label(&format!("api -> {interface}").parse().unwrap(), known);
+        let known = [
+            id("state", "cleave:state/store@0.1.0"),
+            id("db:shop", "cleave:external/sql"),
+            id("notes", http_call::INTERFACE),
+            id("users", http_call::INTERFACE),
+        ];
+        assert_eq!(label_of("cleave:state/store", &known), "api → state");
+        assert_eq!(label_of("cleave:external/sql", &known), "api → db:shop");
+        assert_eq!(label_of("cleave:http/exchange", &known), "api → notes, users");
+
+        // Traces outlast the edges that a node has seen.
+        for service in [
+            "state/store",
+            "state/blobs",
+            "state/settings",
+            "websocket/connections",
+        ] {
+            assert_eq!(label_of(&format!("cleave:{service}"), &[]), "api → state");
+        }
+
+        let twins = [known[0].clone(), id("state", "cleave:state/blobs@0.1.0")];
+        assert_eq!(
+            label_of("cleave:state/blobs", &twins),
+            "api → state (cleave:state/blobs)"
         );
     }
 }

@@ -7,8 +7,9 @@ use cleave_protocol::{EdgeName, HandlerName};
 use leptos::prelude::*;
 
 use super::TracesState;
-use crate::app::live::live;
-use crate::app::optional::OptionalSignal;
+use crate::app::live::{Live, live};
+use crate::app::optional::{ListSignal, OptionalSignal};
+use crate::edge_id::{self, EdgeId};
 use crate::filters::{Filter, value, with_filter};
 use crate::format;
 
@@ -151,10 +152,10 @@ fn more_button(known: Memo<Option<KnownValues>>, is_long: RwSignal<bool>) -> Any
 }
 
 /// Returns the displayed text of a value. The tooltip has the full value.
-fn value_text(part: Filter, text: &str) -> String {
+fn value_text(live: Live, part: Filter, text: &str) -> String {
     match (part, text.parse::<EdgeName>()) {
         (Filter::Status, _) if text == "error" => "with a failed span".to_owned(),
-        (Filter::Edge, Ok(edge)) => format!("{} → {}", edge.caller, edge.interface.last_word()),
+        (Filter::Edge, Ok(edge)) => edge_id::label(&edge, &live.edges.map_items(|known| EdgeId::from(known))),
         _ => text.to_owned(),
     }
 }
@@ -199,13 +200,14 @@ fn entry(traces: TracesState, part: Filter, text: String) -> AnyView {
             let hue = live().hue_class(name);
             view! { <i class=move || format!("dot {}", hue()) aria-hidden="true"></i> }
         });
-    let label = value_text(part, &text);
+    let (live, key) = (live(), text.clone());
+    let label = Memo::new(move |_| value_text(live, part, &key));
     view! {
         <li>
             <button class="facet-value" class:failing=part == Filter::Status && text == "error" data-value=text.clone() title=text.clone() aria-pressed=move || is_chosen.get().to_string() on:click=press>
                 <span class="facet-bar" style:width=width aria-hidden="true"></span>
                 {dot}
-                <span class="facet-words">{label.clone()}</span>
+                <span class="facet-words">{label}</span>
                 <span class="num">{move || count.get().map(|(count, _)| format::count(count.into()))}</span>
             </button>
         </li>
