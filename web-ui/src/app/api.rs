@@ -179,12 +179,13 @@ async fn send_pieces<Q, B, T: DeserializeOwned>(
 ) -> Result<T, Problem> {
     let method = endpoint.route.method;
     let url = endpoint.url();
-    let body = Blob::new_with_buffer_source_sequence(pieces).map_err(network_error)?;
-    let sender = XmlHttpRequest::new().map_err(network_error)?;
-    sender.open(method, url).map_err(network_error)?;
+    let failure = |_: JsValue| network_error(method);
+    let body = Blob::new_with_buffer_source_sequence(pieces).map_err(failure)?;
+    let sender = XmlHttpRequest::new().map_err(failure)?;
+    sender.open(method, url).map_err(failure)?;
     sender
         .set_request_header("content-type", media_type)
-        .map_err(network_error)?;
+        .map_err(failure)?;
     sender.set_timeout(UPLOAD_TIMEOUT_MS);
     let callback = Closure::<dyn FnMut(ProgressEvent)>::new(move |event: ProgressEvent| {
         if event.total() > 0.0 {
@@ -199,11 +200,8 @@ async fn send_pieces<Q, B, T: DeserializeOwned>(
         sender.set_ontimeout(Some(&done));
         sender.set_onloadend(Some(&done));
     });
-    sender.send_with_opt_blob(Some(&body)).map_err(network_error)?;
-    let end: ProgressEvent = JsFuture::from(ended)
-        .await
-        .map_err(network_error)?
-        .unchecked_into();
+    sender.send_with_opt_blob(Some(&body)).map_err(failure)?;
+    let end: ProgressEvent = JsFuture::from(ended).await.map_err(failure)?.unchecked_into();
     // A refusal can lead to the login page.
     drop(guard);
 
@@ -211,7 +209,7 @@ async fn send_pieces<Q, B, T: DeserializeOwned>(
     let text = escape_bidi(sender.response_text().ok().flatten().unwrap_or_default());
     match status {
         0 if end.type_() == "timeout" => Err(timeout(UPLOAD_TIMEOUT_MS)),
-        0 => Err(network_error(JsValue::NULL)),
+        0 => Err(network_error(method)),
         200..=299 => parse(&text),
         _ => Err(problem_from_response(&text, status, &format!("{method} {url}"))),
     }
@@ -258,8 +256,8 @@ async fn request(method: &str, url: &str, body: Option<&str>, etag: Option<&str>
     init.set_method(method);
     let signal = AbortSignal::timeout_with_u32(TIMEOUT_MS);
     init.set_signal(Some(&signal));
-    let failure = |error| if signal.aborted() { timeout(TIMEOUT_MS) } else { network_error(error) };
-    set_content(&init, body, etag).map_err(network_error)?;
+    let failure = |_: JsValue| if signal.aborted() { timeout(TIMEOUT_MS) } else { network_error(method) };
+    set_content(&init, body, etag).map_err(failure)?;
     let answer = JsFuture::from(leptos::prelude::window().fetch_with_str_and_init(url, &init))
         .await
         .map_err(failure)?;
@@ -299,9 +297,14 @@ fn unreadable_file(name: &str) -> Problem {
     own_problem("unread", &format!("{name} cannot be read"), detail)
 }
 
-fn network_error(_: JsValue) -> Problem {
-    let detail = "It may be restarting or stopped. Start it with `cleave up`.";
-    own_problem("unreachable", "Cannot reach Cleave", detail)
+/// The text is about this request, because it can outlast the failure. The banner says whether the node is away now.
+fn network_error(method: &str) -> Problem {
+    let advice = match method {
+        "GET" => "Try again.",
+        _ => "Check whether the action was carried out before you try again.",
+    };
+    let detail = format!("The request did not reach Cleave, or its response was lost. {advice}");
+    own_problem("unreachable", "The connection failed", &detail)
 }
 
 fn timeout(limit_ms: u32) -> Problem {

@@ -8,7 +8,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use crate::app::api;
-use crate::app::live::FetchState;
+use crate::app::live::{FetchState, fetch_on_connect};
 use crate::app::optional::OptionalSignal;
 use crate::headlines::sentence_case;
 use crate::period::Period;
@@ -47,7 +47,7 @@ fn link(
     };
 
     let found: RwSignal<Option<FailedTraces>> = RwSignal::new(None);
-    Effect::new(move |_| {
+    fetch_on_connect(move || {
         let Some(query) = query() else { return };
         let counted = TraceQuery {
             limit: Some(FailedTraces::COUNTED_MAX),

@@ -14,7 +14,7 @@ use super::chart::Chart;
 use super::state::TraceState;
 use crate::app::api;
 use crate::app::components::prose;
-use crate::app::live::FetchState;
+use crate::app::live::{FetchState, fetch_on_connect};
 use crate::app::navigation::Step;
 use crate::format;
 use crate::route::ViewMode;
@@ -42,7 +42,7 @@ impl SpanSearch {
             current: RwSignal::new(0),
         };
         let text = Memo::new(move |_| state.view.with(|view| view.find.trim().to_owned()));
-        Effect::new(move |_| {
+        fetch_on_connect(move || {
             let text = text.get();
             if text.is_empty() {
                 search.result.set(None);

@@ -16,7 +16,7 @@ use web_sys::{HtmlElement, MouseEvent, WheelEvent};
 
 use super::chart::{AXIS_HEIGHT, CHAR_WIDTH, Canvas, Colours, TextStyle, draw_axis, draw_grid};
 use super::state::TraceState;
-use crate::app::live::{follow, live};
+use crate::app::live::{fetch_on_connect, follow, live};
 use crate::app::version::Version;
 use crate::app::{api, while_shown};
 use crate::format;
@@ -111,7 +111,7 @@ fn fetch_on_change(state: TraceState, take: impl Fn(Overview) + Copy + 'static) 
         });
         endpoints::TRACE_OVERVIEW.at(state.id).with_all(&parameters)
     });
-    Effect::new(move |_| {
+    fetch_on_connect(move || {
         let path = ask.get();
         let now = request_version.advance();
         let is_last = move || request_version.is_current(now);

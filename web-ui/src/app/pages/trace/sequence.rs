@@ -9,7 +9,7 @@ use leptos::task::spawn_local;
 use super::chart::class;
 use super::state::TraceState;
 use crate::app::api;
-use crate::app::live::{FetchState, live};
+use crate::app::live::{FetchState, fetch_on_connect, live};
 use crate::app::optional::ListSignal;
 use crate::format;
 use crate::labs::film::received_values;
@@ -49,7 +49,7 @@ pub fn view(state: TraceState) -> AnyView {
                 .any(|export| export.interface.as_str().starts_with("cleave:labs/"))
         })
     });
-    Effect::new(move |_| {
+    fetch_on_connect(move || {
         let path = path.get();
         let has_labs = has_labs.get();
         spawn_local(async move {

@@ -11,7 +11,7 @@ use leptos::task::spawn_local;
 
 use super::state::TraceState;
 use crate::app::components::menu;
-use crate::app::live::FetchState;
+use crate::app::live::{FetchState, fetch_on_connect};
 use crate::app::optional::OptionalSignal;
 use crate::app::{api, shell};
 use crate::filters::{Filter, with_filter};
@@ -35,8 +35,11 @@ pub fn button(state: TraceState) -> AnyView {
 fn list(state: TraceState) -> AnyView {
     let others: RwSignal<FetchState<Vec<TraceSummary>>> = RwSignal::new(FetchState::Loading);
     if let Some(own) = state.head.map(|head| head.summary.clone()) {
-        spawn_local(async move {
-            others.try_set(fetch_similar(&own).await.into());
+        fetch_on_connect(move || {
+            let own = own.clone();
+            spawn_local(async move {
+                others.try_set(fetch_similar(&own).await.into());
+            });
         });
     }
 

@@ -9,7 +9,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use crate::app::api;
-use crate::app::live::FetchState;
+use crate::app::live::{FetchState, fetch_on_connect};
 
 /// Typical durations of the selected function.
 #[derive(Clone, Copy)]
@@ -19,7 +19,7 @@ impl TypicalByTransport {
     /// Fetches the durations whenever another function is selected.
     pub fn follow(query: Memo<Option<StepsQuery>>) -> Self {
         let response = RwSignal::new(FetchState::Loading);
-        Effect::new(move |_| {
+        fetch_on_connect(move || {
             response.set(FetchState::Loading);
             let Some(requested) = query.get() else { return };
             spawn_local(async move {
