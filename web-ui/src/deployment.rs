@@ -1,8 +1,11 @@
 //! `Offer`: a component that the user has dropped or chosen, and the rules for its deployment.
 
+use std::collections::BTreeSet;
+
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::dependents::Withdrawal;
 use cleave_protocol::api::deployment::rejected_handler;
+use cleave_protocol::api::event_log::{EventKind, LifecycleEvent};
 use cleave_protocol::api::handlers::{Handler, NextStep, NextStepKind};
 use cleave_protocol::api::problem::Problem;
 use cleave_protocol::file_kind::{FileKind, WrongFile};
@@ -175,6 +178,32 @@ pub fn failed(mut problem: Problem, files: usize) -> Stage {
     Stage::Failed(problem)
 }
 
+/// Returns the command that installs a first handler. The folder of a temporary node is deleted with all files that the
+/// user has put there, so it is not named.
+pub fn install_command(handlers_folder: &str, is_temporary: bool) -> String {
+    if is_temporary {
+        return "cleave deploy my-handler.wasm".to_owned();
+    }
+    let folder = format::shell_word(&format!("{handlers_folder}/"));
+    format!("cp my-handler.wasm {folder}")
+}
+
+/// Returns the last cancelled deployment of each handler, unless that has begun to serve since. Events are newest first.
+pub fn cancellations(events: &[LifecycleEvent]) -> Vec<LifecycleEvent> {
+    let mut seen = BTreeSet::new();
+    events
+        .iter()
+        .filter(|event| {
+            matches!(
+                event.kind,
+                EventKind::DeploymentCancelled | EventKind::HandlerServes
+            )
+        })
+        .filter(|event| seen.insert(event.handler.clone()) && event.kind == EventKind::DeploymentCancelled)
+        .cloned()
+        .collect()
+}
+
 /// Returns the question before a stop or a deletion. It names the version, so a replacement changes it.
 pub fn withdrawal_question(withdrawal: Withdrawal, name: &HandlerName, all: &[Handler]) -> String {
     let handler = all.iter().find(|handler| handler.name == *name);
@@ -306,6 +335,41 @@ mod tests {
         assert_eq!(
             code(NextStepKind::Command, "https://shop"),
             "a --server https://shop"
+        );
+    }
+
+    #[test]
+    fn cancellation_is_shown_until_its_handler_is_deployed() {
+        let event = |(number, handler, kind): (u64, &str, EventKind)| LifecycleEvent {
+            number,
+            unix_ms: 0,
+            kind,
+            node: None,
+            handler: handler.parse().ok(),
+            text: String::new(),
+        };
+        let events = [
+            (6, "cart", EventKind::HandlerServes),
+            (5, "email", EventKind::FaultStarted),
+            (4, "email", EventKind::DeploymentCancelled),
+            (3, "email", EventKind::DeploymentCancelled),
+            (2, "cart", EventKind::DeploymentCancelled),
+            (1, "email", EventKind::HandlerServes),
+        ]
+        .map(event);
+
+        assert_eq!(cancellations(&events), [events[2].clone()]);
+    }
+
+    #[test]
+    fn folder_of_a_temporary_node_is_not_named() {
+        assert_eq!(
+            install_command("/srv/handlers", false),
+            "cp my-handler.wasm /srv/handlers/"
+        );
+        assert_eq!(
+            install_command("/tmp/handlers", true),
+            "cleave deploy my-handler.wasm"
         );
     }
 }

@@ -236,7 +236,7 @@ fn missing_imports(handler: &Handler) -> Option<String> {
         "Calls to it fail"
     };
     Some(format!(
-        "No handler provides {}. {calls} until a component that exports it is in the handlers folder.",
+        "No handler provides {}. {calls} until a component that exports it is deployed.",
         format::list(&missing)
     ))
 }

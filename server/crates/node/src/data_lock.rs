@@ -97,16 +97,16 @@ pub(super) fn is_lock(text: &str) -> bool {
     text.trim_end_matches(TEMPORARY_MARK).parse::<u32>().is_ok()
 }
 
+/// Returns true if a directory is deleted when its node ends. Only the process that created the directory writes the
+/// mark, after it took the lock. Directories without it belong to the user.
+pub(super) fn is_temporary(directory: &Path) -> bool {
+    std::fs::read_to_string(directory.join("lock")).is_ok_and(|text| text.ends_with(TEMPORARY_MARK))
+}
+
 /// Returns true if a temporary directory is left over from a killed process.
 pub(super) fn is_abandoned(directory: &Path) -> bool {
-    let Ok(mut file) = File::open(directory.join("lock")) else {
-        return false;
-    };
-    // Only the demo that created the directory writes the mark, after it took the lock. Directories without it belong
-    // to the user.
-    let mut text = String::new();
-    let is_temporary = file.read_to_string(&mut text).is_ok() && text.ends_with(TEMPORARY_MARK);
-    is_temporary && file.try_lock().is_ok() && file.unlock().is_ok()
+    let is_free = |file: File| file.try_lock().is_ok() && file.unlock().is_ok();
+    is_temporary(directory) && File::open(directory.join("lock")).is_ok_and(is_free)
 }
 
 #[cfg(test)]
@@ -141,5 +141,15 @@ mod tests {
         drop(lock);
 
         DataLock::acquire(directory.path()).unwrap();
+    }
+
+    #[test]
+    fn running_node_knows_that_its_directory_is_temporary() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut lock = DataLock::acquire(directory.path()).unwrap();
+        assert!(!is_temporary(directory.path()));
+
+        lock.mark_temporary().unwrap();
+        assert!(is_temporary(directory.path()) && !is_abandoned(directory.path()));
     }
 }

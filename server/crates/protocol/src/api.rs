@@ -80,6 +80,9 @@ pub struct Status {
     pub data: String,
     /// Absolute path of the folder from which handlers are loaded.
     pub handlers_folder: String,
+    /// True if the data directory, with the handlers folder, is deleted when the node ends.
+    #[serde(default)]
+    pub is_temporary: bool,
     /// Address of the UI and this API, such as `127.0.0.1:7070`.
     pub ui: String,
     /// Address of the ingress.

@@ -2,6 +2,8 @@
 
 use std::process::{Command, Stdio};
 
+use cleave_protocol::api::endpoints;
+use cleave_protocol::api::event_log::EventKind;
 use http::Method;
 
 use super::wait_rejected;
@@ -43,6 +45,14 @@ fn upload(home: &Home, file: Vec<u8>) -> String {
     response.text()
 }
 
+fn cancelled_deployments(home: &Home) -> Vec<String> {
+    let events = home.api.fetch(&endpoints::EVENT_LOG).items.into_iter();
+    events
+        .filter(|event| event.kind == EventKind::DeploymentCancelled)
+        .filter_map(|event| Some(event.handler?.to_string()))
+        .collect()
+}
+
 #[test]
 fn file_that_exhausts_the_compiler_is_rejected() {
     let home = Home::with(&[]).start();
@@ -52,6 +62,7 @@ fn file_that_exhausts_the_compiler_is_rejected() {
         "{problem}"
     );
     assert!(home.handlers().is_empty());
+    assert!(cancelled_deployments(&home).is_empty());
 }
 
 #[test]
@@ -126,6 +137,12 @@ fn compilation_ends_with_its_request() {
         if is_alive(compiler) { Err("it runs".to_owned()) } else { Ok(()) }
     });
     assert!(home.handlers().is_empty());
+
+    let cancelled = wait_for("the event of the cancellation", || {
+        let handlers = cancelled_deployments(&home);
+        if handlers.is_empty() { Err("there is none".to_owned()) } else { Ok(handlers) }
+    });
+    assert_eq!(cancelled, ["large"]);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Entries of the event log: time, subject and event.
 
+use std::time::Duration;
+
 use cleave_protocol::api::event_log::{EventKind, LifecycleEvent};
 use leptos::prelude::*;
 
@@ -10,9 +12,17 @@ use crate::app::optional::OptionalSignal;
 use crate::app::shell;
 use crate::headlines;
 
+/// Time between two requests for events. Many of them change nothing that the event stream delivers.
+pub const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
+
 /// Displays the entries, newest first.
 pub fn entries(list: RwSignal<FetchState<Vec<LifecycleEvent>>>) -> AnyView {
-    let all = move || list.map_or_default(Clone::clone);
+    selection(Memo::new(move |_| list.map_or_default(Clone::clone)))
+}
+
+/// Displays some entries, in their order.
+pub fn selection(events: Memo<Vec<LifecycleEvent>>) -> AnyView {
+    let all = move || events.get();
     // The numbers begin again when the server restarts.
     view! {
         <ul class="event-log"><For each=all key=|event| (event.number, event.unix_ms) children=|event| entry(&event) /></ul>
@@ -45,9 +55,10 @@ fn event_label(what: EventKind) -> (&'static str, &'static str) {
         EventKind::NodeStopped => ("state soft", "stopped"),
         EventKind::NodeDied => ("state bad", "died"),
         EventKind::CertificatesRotated => ("state soft", "renewed"),
-        EventKind::HandlerServes => ("state ok", "version"),
-        EventKind::HandlerRefused => ("state bad", "refused"),
-        EventKind::HandlerGone => ("state warn", "gone"),
+        EventKind::HandlerServes => ("state ok", "serving"),
+        EventKind::HandlerRefused => ("state bad", "rejected"),
+        EventKind::DeploymentCancelled => ("state warn", "cancelled"),
+        EventKind::HandlerGone => ("state warn", "deleted"),
         EventKind::HandlerStopped => ("state warn", "stopped"),
         EventKind::Placed => ("state ok", "placed"),
         EventKind::PlacementFailed => ("state bad", "placement failed"),

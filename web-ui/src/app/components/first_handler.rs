@@ -5,18 +5,15 @@ use leptos::prelude::*;
 use super::badges;
 use crate::app::live::live;
 use crate::app::optional::OptionalSignal;
-use crate::format;
+use crate::deployment;
 
 /// Returns the instructions. `more` are further sections.
 pub fn first_handler(more: impl IntoView) -> AnyView {
     let live = live();
-    // The path of the handlers folder comes from the server. The command is shown once it is known.
-    let copy = Memo::new(move |_| {
-        live.status.map(|status| {
-            let folder = &status.handlers_folder;
-            let folder = format::shell_word(&format!("{folder}/"));
-            format!("cp my-handler.wasm {folder}")
-        })
+    // The command is shown once the server has described its folder.
+    let install = Memo::new(move |_| {
+        live.status
+            .map(|status| deployment::install_command(&status.handlers_folder, status.is_temporary))
     });
     view! {
         <div class="first-handler" data-face="empty">
@@ -28,9 +25,9 @@ pub fn first_handler(more: impl IntoView) -> AnyView {
             <section>
                 <h2>"Install a handler"</h2>
                 <p class="soft">
-                    "A handler is a WebAssembly component. Copy its file into the handlers folder, or drop it on any page."
+                    "A handler is a WebAssembly component. Drop its file on any page, or run this command."
                 </p>
-                {move || copy.get().map(command)}
+                {move || install.get().map(command)}
             </section>
             {more.into_any()}
         </div>

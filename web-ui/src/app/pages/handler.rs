@@ -28,7 +28,7 @@ use crate::app::components::{async_state, badges, event_log, next_steps, prose};
 use crate::app::files::files;
 use crate::app::live::{FetchState, fetch_into, fetch_items_into, follow, live};
 use crate::app::optional::OptionalSignal;
-use crate::app::shell;
+use crate::app::{shell, while_shown};
 use crate::route::Route;
 use crate::{deployment, format, headlines};
 
@@ -169,7 +169,7 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
     .into_any()
 }
 
-/// Returns the events of the handler since startup.
+/// Returns the latest events of the handler.
 fn history(detail: Detail, shown: canary::Shown, name: &HandlerName) -> AnyView {
     let entries: RwSignal<FetchState<Vec<LifecycleEvent>>> = RwSignal::new(FetchState::Loading);
     // A part has the versions of its file.
@@ -187,6 +187,7 @@ fn history(detail: Detail, shown: canary::Shown, name: &HandlerName) -> AnyView 
         follow(step);
         read();
     });
+    while_shown::repeat(event_log::REFRESH_INTERVAL, read);
     let empty = || {
         async_state::empty(
             "No events yet",
@@ -196,7 +197,7 @@ fn history(detail: Detail, shown: canary::Shown, name: &HandlerName) -> AnyView 
     };
     view! {
         <section class="card" aria-label="Events">
-            <h2>"Events since startup"</h2>
+            <h2>"Latest events"</h2>
             {async_state::list(entries, read, empty, move || event_log::entries(entries))}
             <p class="small soft">"Cleave keeps no earlier files. To go back to a version, deploy its file again."</p>
         </section>

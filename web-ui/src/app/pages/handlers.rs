@@ -1,19 +1,20 @@
 //! Handlers page: state, exports and imports of all handlers, and the upload area.
 
 use cleave_protocol::HandlerName;
+use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::{Handler, HandlerState, Import, ImportKind};
 use leptos::prelude::*;
 
 use super::handler::canary::{self, Canaries};
 use crate::app::components::first_handler::first_handler;
 use crate::app::components::table::{Column, table};
-use crate::app::components::{async_state, badges, prose};
+use crate::app::components::{async_state, badges, event_log, prose};
 use crate::app::files::files;
-use crate::app::live::{Live, live};
+use crate::app::live::{FetchState, Live, fetch_items_into, fetch_repeatedly, live};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::shell;
 use crate::headlines::sentence;
-use crate::{format, headlines};
+use crate::{deployment, format, headlines};
 
 const COLUMNS: [Column<'static>; 8] = [
     Column::new(
@@ -57,13 +58,36 @@ pub fn page() -> AnyView {
     let title = move || live.handlers.map_or("Handlers".to_owned(), |list| headline(list));
     let empty = || first_handler(());
     view! {
-        {badges::page_header(title, "Every component in the handlers folder is a handler, named after its file.", ())}
+        {badges::page_header(title, "Each deployed component is a handler, named after its file.", ())}
         {files().card(None)}
+        {cancelled_deployments()}
         <section class="card flush">
             {async_state::list(live.handlers, move || live.fetch_all(), empty, move || list(live))}
         </section>
     }
     .into_any()
+}
+
+/// Returns the deployments whose result nobody has received, for example because the page was reloaded.
+fn cancelled_deployments() -> AnyView {
+    let events = RwSignal::new(FetchState::Loading);
+    let read = move || fetch_items_into(events, endpoints::EVENT_LOG.with("limit", 200));
+    fetch_repeatedly(read, event_log::REFRESH_INTERVAL);
+
+    let cancelled = Memo::new(move |_| events.with(|events| deployment::cancellations(events.items())));
+    let has_any = Memo::new(move |_| cancelled.with(|cancelled| !cancelled.is_empty()));
+    let card = move || {
+        has_any.get().then(|| {
+            view! {
+                <section class="card note" data-finding="cancelled">
+                    <h2>"Cancelled deployments"</h2>
+                    {event_log::selection(cancelled)}
+                    <p class="small soft">"A deployment ends if its page is reloaded or closed, or if its command is stopped. Deploy the file again."</p>
+                </section>
+            }
+        })
+    };
+    card.into_any()
 }
 
 fn headline(list: &[Handler]) -> String {

@@ -12,6 +12,7 @@ use cleave_api::{DeployError, Deployment, HandlerFile};
 use cleave_call::rejection::Rejection;
 use cleave_common::temporary;
 use cleave_protocol::HandlerName;
+use cleave_protocol::api::event_log::EventKind;
 use tempfile::TempPath;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::MutexGuard;
@@ -22,6 +23,7 @@ use super::file_names::file_name;
 use super::loading::unexpected_failure;
 use super::{Handlers, MigrationState, Section, Version};
 use crate::databases::Migrated;
+use crate::event_log::EventLog;
 use crate::file_swap::{self, Replacement};
 
 /// An accepted file of a deployment.
@@ -38,6 +40,28 @@ struct Upload {
     file: TempPath,
     /// A canary keeps the grants, the limits and the migrations with which it was tried.
     is_promotion: bool,
+}
+
+/// Records the cancellation of a deployment when it is dropped. The client has left, so no response can tell of it.
+struct CancellationNotice<'a> {
+    event_log: &'a EventLog,
+    files: &'a [HandlerFile],
+}
+
+impl CancellationNotice<'_> {
+    fn dismiss(mut self) {
+        self.files = &[];
+    }
+}
+
+impl Drop for CancellationNotice<'_> {
+    fn drop(&mut self) {
+        for HandlerFile { name, .. } in self.files {
+            let text = "the deployment was cancelled, because its request ended";
+            self.event_log
+                .record_handler(name, EventKind::DeploymentCancelled, text);
+        }
+    }
 }
 
 /// When the versions of a deployment can become active.
@@ -103,6 +127,28 @@ impl Handlers {
         folder: &Path,
         deployment: &Deployment,
     ) -> Result<Vec<Uploaded>, DeployError> {
+        let notice = CancellationNotice {
+            event_log: &self.event_log,
+            files: &deployment.files,
+        };
+        let prepared = self.prepare_uploads(folder, deployment).await;
+        notice.dismiss();
+        let (uploads, uploaded) = prepared?;
+
+        // A blocking task goes on if the client leaves.
+        let handlers = Arc::clone(self);
+        let folder = folder.to_owned();
+        let committed = spawn_blocking(move || handlers.commit(&folder, uploads)).await;
+        committed.map_err(|_| unexpected_failure())??;
+        Ok(uploaded)
+    }
+
+    /// Does all steps that can be cancelled.
+    async fn prepare_uploads(
+        self: &Arc<Self>,
+        folder: &Path,
+        deployment: &Deployment,
+    ) -> Result<(Vec<Upload>, Vec<Uploaded>), DeployError> {
         let mut uploads = Vec::new();
         for file in &deployment.files {
             let upload = Box::pin(self.load_upload(folder, file)).await;
@@ -115,13 +161,7 @@ impl Handlers {
             let modified = modified_time(&upload.file).await;
             upload.version.copy = self.prepare_copy(&upload.name, &upload.file, modified).await;
         }
-
-        // A blocking task goes on if the client leaves.
-        let handlers = Arc::clone(self);
-        let folder = folder.to_owned();
-        let committed = spawn_blocking(move || handlers.commit(&folder, uploads)).await;
-        committed.map_err(|_| unexpected_failure())??;
-        Ok(uploaded)
+        Ok((uploads, uploaded))
     }
 
     async fn load_upload(&self, folder: &Path, file: &HandlerFile) -> Result<Upload, Rejection> {

@@ -20,13 +20,6 @@ use crate::next_steps::NextSteps;
 /// Maximum time for which an announcement waits until calls reach its handler, which may lack a machine.
 const ROUTES_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Whether the data directory of a node outlasts it.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Storage {
-    Lasting,
-    Temporary,
-}
-
 impl Home {
     /// Opens a page of the UI in a browser, in the background. An empty path is the first page.
     pub(crate) fn open_browser(&self, path: &str) {
@@ -38,7 +31,7 @@ impl Home {
         self.listener_tasks.spawn("browser", opened);
     }
 
-    pub(super) async fn print_addresses(&self, storage: Storage) {
+    pub(super) async fn print_addresses(&self) {
         print_line(&format!("Cleave   http://{}", self.addresses.ui));
         self.print_access();
         print_line(&format!("ingress  http://{}", self.addresses.ingress));
@@ -53,15 +46,14 @@ impl Home {
         }
 
         let count = self.handlers.names().len();
-        match storage {
+        if self.is_temporary {
             // Whoever knew its folder might put files there, which would be deleted with it.
-            Storage::Temporary => print_line(&format!("handlers {count}")),
-            Storage::Lasting => {
-                let folder = self.handlers_folder();
-                print_line(&format!("handlers {count} in {}", folder.display()));
-                if count == 0 {
-                    args::next_steps(&folder).iter().for_each(|line| print_line(line));
-                }
+            print_line(&format!("handlers {count}"));
+        } else {
+            let folder = self.handlers_folder();
+            print_line(&format!("handlers {count} in {}", folder.display()));
+            if count == 0 {
+                args::next_steps(&folder).iter().for_each(|line| print_line(line));
             }
         }
         for name in self.handlers.loading() {

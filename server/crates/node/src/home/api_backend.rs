@@ -165,6 +165,7 @@ impl HomeState for Home {
             build: Build::CURRENT,
             data: self.data.display().to_string(),
             handlers_folder: folder.display().to_string(),
+            is_temporary: self.is_temporary,
             ui: self.addresses.ui.to_string(),
             ingress: self.addresses.ingress.to_string(),
             ui_url: self.addresses.public_ui.clone(),

@@ -17,7 +17,6 @@ use cleave_runtime::load_component::read_file;
 use futures_util::future::join_all;
 use tokio_util::sync::CancellationToken;
 
-use super::announcement::Storage;
 use super::args::UpArgs;
 use super::given_copies::{self, Copied, GivenFile};
 use super::up::start;
@@ -92,10 +91,8 @@ pub(super) async fn serve(args: &UpArgs, mut config: Config, data: &mut Option<D
         return Ok(());
     }
 
-    if args.data.is_some() {
-        home.print_addresses(Storage::Lasting).await;
-    } else {
-        home.print_addresses(Storage::Temporary).await;
+    home.print_addresses().await;
+    if home.is_temporary {
         print_line(
             "Ctrl-C deletes deployments, state, messages and traces; `--data DIR` starts a real node, which keeps them, and \
              uses and migrates the databases in cleave.toml",

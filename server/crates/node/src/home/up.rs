@@ -12,7 +12,6 @@ use cleave_protocol::api::placement::Placement;
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 
-use super::announcement::Storage;
 use super::args::UpArgs;
 use super::failover::{self, Standby};
 use super::{Home, HomeConfig, given_copies, given_files, initial_placement};
@@ -72,7 +71,7 @@ async fn run(args: UpArgs, temporary: &mut Option<DataDirectory>) -> anyhow::Res
         }
         Standby::Interrupted => return Ok(()),
     };
-    home.print_addresses(Storage::Lasting).await;
+    home.print_addresses().await;
     if args.open {
         home.open_browser("");
     }

@@ -31,6 +31,8 @@ pub enum EventKind {
     HandlerServes,
     /// The file of a handler was rejected.
     HandlerRefused,
+    /// The request of a deployment has ended before the new version became active.
+    DeploymentCancelled,
     /// The file of a handler was removed.
     HandlerGone,
     /// A user has stopped a handler.

@@ -7,6 +7,7 @@ use leptos::prelude::*;
 use crate::app::components::{async_state, event_log};
 use crate::app::live::{FetchState, fetch_items_into, follow, live};
 use crate::app::optional::{ListSignal, OptionalSignal};
+use crate::app::while_shown;
 
 pub fn card() -> AnyView {
     let live = live();
@@ -28,6 +29,7 @@ pub fn card() -> AnyView {
         follow(changed);
         read();
     });
+    while_shown::repeat(event_log::REFRESH_INTERVAL, read);
     let empty = || {
         async_state::empty(
             "No events yet",
@@ -37,7 +39,7 @@ pub fn card() -> AnyView {
     };
     view! {
         <section class="card" aria-label="Events">
-            <h2>"Events since startup"</h2>
+            <h2>"Latest events"</h2>
             {async_state::list(entries, read, empty, move || event_log::entries(entries))}
         </section>
     }
