@@ -138,6 +138,11 @@ pub fn kind(run: &LoadRun) -> String {
     sentence_case(run.kind.label()) + &String::from_iter(faults)
 }
 
+/// Says in a word why a run lacks results, unless it has ended by itself.
+pub fn state(run: &LoadRun) -> Option<&'static str> {
+    if run.running { Some("Running") } else { run.interrupted.then_some("Stopped") }
+}
+
 /// Returns the question before a run is deleted. `stored` is its entry in the list, if that was read.
 pub fn deletion(id: u32, stored: Option<&LoadRun>) -> String {
     let name = stored

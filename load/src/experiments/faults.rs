@@ -221,24 +221,21 @@ impl Run<'_> {
             alone.extend(exclusive);
         }
 
-        let lengths = || at_once.iter().map(Vec::len);
-        let count = lengths().sum::<usize>() + alone.len();
-        if count > 0 {
-            self.announce(count, lengths().max().unwrap_or_default() + alone.len());
+        let in_sequence = at_once.iter().map(Vec::len).max().unwrap_or_default() + alone.len();
+        if in_sequence > 0 {
+            self.announce(in_sequence);
         }
 
-        let sides = at_once
-            .iter()
-            .map(|injections| self.inject_in_turn(injections, count));
+        let sides = at_once.iter().map(|injections| self.inject_in_turn(injections));
         join_all(sides)
             .await
             .into_iter()
             .collect::<anyhow::Result<()>>()?;
-        self.inject_in_turn(&alone, count).await
+        self.inject_in_turn(&alone).await
     }
 
-    /// Measures some of `count` faults one after the other.
-    async fn inject_in_turn(&self, injections: &[Injection], count: usize) -> anyhow::Result<()> {
+    /// Measures some faults one after the other.
+    async fn inject_in_turn(&self, injections: &[Injection]) -> anyhow::Result<()> {
         for injection in injections {
             if self.driver.stop.is_stopped() {
                 break;
@@ -248,27 +245,27 @@ impl Run<'_> {
                 [handler] => handler.to_string(),
                 several => plural(several.len() as u64, "handler", "handlers"),
             };
-            let subject = format!(
-                "{}, {handler} {}",
-                self.plan.sides[injection.side].name, injection.kind
+            let label = format!(
+                "{}, {handler} {} ({} of {})",
+                self.plan.sides[injection.side].name,
+                injection.kind,
+                self.finished(injection.side) + injection.handlers.len(),
+                fault_count(&self.plan.kinds, self.calls_per_s.len())
             );
-            let label = format!("{subject} ({}/{count})", self.finished() + 1);
             let Some(impact) = self.inject(injection, &label).await? else {
                 break;
             };
 
-            let number = self.finished() + 1;
-            self.driver.phase(format!(
-                "  {number:>3} of {count}  {subject}: {}",
-                impact.effect()
-            ));
+            self.driver.phase(format!("  {label}: {}", impact.effect()));
             self.impacts.lock()[injection.side].push(impact);
         }
         Ok(())
     }
 
-    fn finished(&self) -> usize {
-        self.impacts.lock().iter().map(Vec::len).sum()
+    /// Returns the number of faults that a side has had, counted like [`fault_count`].
+    fn finished(&self, side: usize) -> usize {
+        let impacts = self.impacts.lock();
+        impacts[side].iter().map(|impact| impact.handlers.len()).sum()
     }
 
     /// The other sides are judged against the first.
@@ -276,12 +273,12 @@ impl Run<'_> {
         !self.impacts.lock()[0].is_empty() || !self.busy.lock().is_empty()
     }
 
-    fn announce(&self, faults: usize, in_sequence: usize) {
+    fn announce(&self, in_sequence: usize) {
         let time = (self.plan.fault_time() + 2 * RECOVERY_MIN) * in_sequence as u32;
         (self.driver.sink)(&Event::Remaining(time));
         (self.driver.sink)(&Event::Notice(format!(
-            "Injecting {} at {} requests/s: about {} s.",
-            plural(faults as u64, "fault", "faults"),
+            "Injecting {} at a planned {} requests/s: about {} s.",
+            describe_faults(&self.plan.kinds, self.calls_per_s.len()),
             format::round_number(self.plan.rate_per_s),
             time.as_secs()
         )));
@@ -338,5 +335,40 @@ impl Run<'_> {
         };
         check_thresholds(&mut report, &options.thresholds);
         report
+    }
+}
+
+/// Returns the number of faults of each side, as the report has them: one row for each kind and handler, also if
+/// handlers share the process that is killed.
+fn fault_count(kinds: &[FaultKind], handlers: usize) -> usize {
+    failures(kinds).len() * handlers
+}
+
+/// A busy handler is measured later, and in another way.
+fn failures(kinds: &[FaultKind]) -> Vec<&FaultKind> {
+    kinds.iter().filter(|kind| **kind != FaultKind::Busy).collect()
+}
+
+fn describe_faults(kinds: &[FaultKind], handlers: usize) -> String {
+    format!(
+        "{} into each side ({}: {})",
+        plural(fault_count(kinds, handlers) as u64, "fault", "faults"),
+        plural(handlers as u64, "handler", "handlers"),
+        format::list(&failures(kinds))
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn faults_are_counted_like_the_rows_of_the_report() {
+        let kinds = [FaultKind::Killed, FaultKind::Slow, FaultKind::Busy];
+
+        assert_eq!(
+            describe_faults(&kinds, 2),
+            "4 faults into each side (2 handlers: killed and slow)"
+        );
     }
 }

@@ -27,7 +27,7 @@ use crate::node::api::Api;
 use crate::node::lease::Lease;
 use crate::node::side::Side;
 use crate::node::sides::TrialSide;
-use crate::reports::experiment::{Experiment, Kind, RequestChoice};
+use crate::reports::experiment::{Experiment, Kind};
 use crate::reports::focus::Focus;
 use crate::reports::plan::{Measurement, RunPlan};
 use crate::reports::report::{ModuleVersion, Report};
@@ -73,12 +73,14 @@ pub enum Outcome {
     Tried(OnceReport),
 }
 
-/// Runs the experiment. If faults follow a comparison, `before_faults` gets its costs, so that nobody waits for them.
+/// Runs the experiment. `started` gets a report without measurements, once the node has accepted a measurement. If faults
+/// follow a comparison, `before_faults` gets its costs, so that nobody waits for them.
 pub async fn run(
     experiment: &Experiment,
     setting: &Setting,
     stop: &Stop,
     sink: &Sink,
+    started: impl FnOnce(Report),
     before_faults: impl FnOnce(&mut Report),
 ) -> anyhow::Result<Outcome> {
     let options = &setting.options;
@@ -105,6 +107,13 @@ pub async fn run(
                 if let Some(ranked) = &setting.ranked {
                     return Box::pin(ranking::size_again(experiment, options, ranked, lease)).await;
                 }
+
+                check_fault_handlers(experiment, options).await?;
+                started(Report::unmeasured(
+                    experiment,
+                    &options.scenario.name,
+                    &options.target,
+                ));
 
                 let mut report = measure(experiment, setting, lease).await?;
                 if experiment.sides.rank {
@@ -143,15 +152,19 @@ fn lease_request(experiment: &Experiment, setting: &Setting) -> NewExperiment {
     NewExperiment { kind, title }
 }
 
-/// Runs the load, then counts the calls of each operation.
-async fn measure(experiment: &Experiment, setting: &Setting, lease: &Lease) -> anyhow::Result<Report> {
-    let options = &setting.options;
+/// A wrong name must not show only after the costs.
+async fn check_fault_handlers(experiment: &Experiment, options: &Options) -> anyhow::Result<()> {
     if let Some(faults) = &experiment.faults {
-        // A wrong name must not show only after the costs.
         Api::new(&options.server)
             .serving_handlers(&faults.handlers)
             .await?;
     }
+    Ok(())
+}
+
+/// Runs the load, then counts the calls of each operation.
+async fn measure(experiment: &Experiment, setting: &Setting, lease: &Lease) -> anyhow::Result<Report> {
+    let options = &setting.options;
     // The report of a single question comes within seconds, and has the same warning.
     if !(experiment.sides.has_focus() && experiment.kind == Kind::Steady) {
         preflight::warn_of_busy_machine(options, &lease.sink).await;
@@ -171,10 +184,7 @@ async fn measure(experiment: &Experiment, setting: &Setting, lease: &Lease) -> a
         report.notes.extend(unseen_parts(&handlers, &report));
     }
     report.faults = BTreeSet::from_iter(faults).into_iter().collect();
-    report.experiment = Some(Box::new(Experiment {
-        requests: RequestChoice::default(),
-        ..experiment.clone()
-    }));
+    report.experiment = Some(Box::new(experiment.without_requests()));
     if let Some(plan) = &mut report.plan {
         plan.demo = setting.is_demo;
         plan.of_files = setting.is_of_files;

@@ -131,7 +131,7 @@ pub async fn run(
 ) -> anyhow::Result<Report> {
     let (mut driver, name) = Driver::of_any_target(options, None, stop, sink).await?;
     driver.phase(format!(
-        "{name} · {rate_per_s} requests/s for {}",
+        "{name} · a planned {rate_per_s} requests/s for {}",
         humantime::format_duration(duration)
     ));
     // The statements of the setup are not those of the mix.

@@ -15,12 +15,19 @@ use cleave_protocol::api::endpoints;
 use cleave_protocol::api::experiments::{
     Experiment, ExperimentKind, ExperimentProgress, LEASE_MS, NewExperiment, OutsideChange, Overlay, Side,
 };
+use cleave_protocol::api::load_tests::LoadWarningKind;
 use cleave_protocol::api::placement::{Mode, Placement};
 use http::HeaderValue;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::node::api::Api;
+
+/// The reasons for a lost lease. Stored runs have only these words, so they must stay.
+const ENDED_BY_CLIENT: &str = "another client ended the experiment";
+const UNREACHABLE: &str = "the node could no longer be reached";
+const RESTARTED: &str = "the node was restarted";
+const NOT_RENEWED: &str = "the node did not renew the lease";
 
 /// Time between two renewals. Each also updates the progress that the node shows.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -240,6 +247,16 @@ impl Lease {
     }
 }
 
+/// Tells a lost lease from a change that the node has reported.
+pub(crate) fn cause_of(change: &OutsideChange) -> LoadWarningKind {
+    match change.text.as_str() {
+        ENDED_BY_CLIENT => LoadWarningKind::EndedByClient,
+        RESTARTED => LoadWarningKind::NodeRestarted,
+        text if text == UNREACHABLE || text.starts_with(NOT_RENEWED) => LoadWarningKind::NodeUnreachable,
+        _ => LoadWarningKind::Changed,
+    }
+}
+
 /// Returns the token of a side as the value of its header.
 pub(super) fn header_value(token: String) -> anyhow::Result<HeaderValue> {
     let mut value = HeaderValue::try_from(token).context("read the token of a side")?;
@@ -311,15 +328,15 @@ impl Shared {
         loop {
             match self.api.client.send(&endpoint, &body).await {
                 Ok(experiment) if experiment.has_ended && experiment.changes.is_empty() => {
-                    return Err("another client ended the experiment".to_owned());
+                    return Err(ENDED_BY_CLIENT.to_owned());
                 }
                 Ok(experiment) => return Ok(experiment),
-                Err(Error::NotRunning { .. }) => return Err("the node could no longer be reached".to_owned()),
+                Err(Error::NotRunning { .. }) => return Err(UNREACHABLE.to_owned()),
                 Err(Error::Refused(problem)) if problem.status == 404 => {
-                    return Err("the node was restarted".to_owned());
+                    return Err(RESTARTED.to_owned());
                 }
                 Err(error) if Instant::now() >= deadline => {
-                    return Err(format!("the node did not renew the lease ({error})"));
+                    return Err(format!("{NOT_RENEWED} ({error})"));
                 }
                 Err(_) => tokio::time::sleep(RENEWAL_INTERVAL).await,
             }

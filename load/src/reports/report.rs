@@ -27,6 +27,7 @@ mod queries;
 mod ranking;
 mod shed;
 mod summary;
+mod unmeasured;
 mod variation;
 pub mod warnings;
 
@@ -102,7 +103,7 @@ pub struct Report {
     pub scenario_file: Option<String>,
     /// URL of the target.
     pub target: String,
-    /// Scheduled requests per second. In a comparison at several loads, `placements` and `comparisons` describe this
+    /// Planned requests per second. In a comparison at several loads, `placements` and `comparisons` describe this
     /// one: the lowest at which the load generator was not the bottleneck.
     pub rate_per_s: f64,
     /// Distribution of the arrivals: `poisson` or `constant`.
@@ -156,7 +157,7 @@ pub struct Report {
     pub thresholds: Vec<ThresholdResult>,
     /// True if the run was stopped early.
     pub interrupted: bool,
-    /// True if the run is still measuring, so that its faults are missing.
+    /// True if the run is still measuring, so that its faults or all results are missing.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub running: bool,
     /// Injected faults that were active at the start or the end of the run. Absent if there were none.

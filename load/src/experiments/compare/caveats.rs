@@ -12,7 +12,7 @@ pub(super) fn caveats(report: &Report) -> Vec<String> {
     let mut caveats: Vec<String> = limited
         .map(|level| {
             let rate = format::significant(level.rate_per_s);
-            format!("the result at {rate} requests/s is not valid: the load generator was the bottleneck")
+            format!("the result at a planned {rate} requests/s is not valid: the load generator was the bottleneck")
         })
         .collect();
     for level in &report.levels {
@@ -23,7 +23,7 @@ pub(super) fn caveats(report: &Report) -> Vec<String> {
                 let name = &side.name;
                 let percent = format::percent(share);
                 caveats.push(format!(
-                    "no verdict at {rate} requests/s: {name} shed {percent} of the requests"
+                    "no verdict at a planned {rate} requests/s: {name} shed {percent} of the requests"
                 ));
             }
         }

@@ -229,7 +229,10 @@ impl<B: Blocks> Run<'_, B> {
             format!("{} rounds, about {seconds} s", layout.rounds)
         };
         if !self.driver.stop.is_stopped() {
-            let notice = format!("Measuring at {} requests/s: {length}.", format::list(&rates));
+            let notice = format!(
+                "Measuring at a planned {} requests/s: {length}.",
+                format::list(&rates)
+            );
             (self.driver.sink)(&Event::Notice(notice));
         }
 

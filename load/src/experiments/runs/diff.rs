@@ -106,7 +106,7 @@ impl Baseline {
         // Closed loops have no rate, and so no ratio.
         if !ratio.is_nan() && !(1.0 / SAME_RATE..=SAME_RATE).contains(&ratio) {
             return Err(invalid!(
-                "{} has {} requests/s, not {}",
+                "{} has a planned rate of {} requests/s, not {}",
                 self.name,
                 format::significant(newest.rate_per_s),
                 format::significant(rate_per_s)
@@ -115,11 +115,11 @@ impl Baseline {
         Ok(())
     }
 
-    /// Fails if one of the runs is a ranking.
-    pub fn refuse_rankings(&self) -> Result<(), InvalidInput> {
+    /// Fails if one of the runs is a ranking, or has no measurements.
+    pub fn check_comparable(&self) -> Result<(), InvalidInput> {
         self.runs
             .iter()
-            .try_for_each(|run| refuse_ranking(run, &self.name))
+            .try_for_each(|run| check_comparable(run, &self.name))
     }
 
     /// Returns the newest run.
@@ -128,7 +128,11 @@ impl Baseline {
     }
 }
 
-fn refuse_ranking(run: &Report, name: &str) -> Result<(), InvalidInput> {
+fn check_comparable(run: &Report, name: &str) -> Result<(), InvalidInput> {
+    if let Some(state) = run.without_result() {
+        return Err(invalid!("{name} {state}"));
+    }
+
     match run.ranking {
         Some(_) => Err(invalid!(
             "{name} is a ranking, which chooses its own cuts and load; to follow one cut, measure it with --split alone"
@@ -140,8 +144,8 @@ fn refuse_ranking(run: &Report, name: &str) -> Result<(), InvalidInput> {
 impl RunDiff {
     /// Compares a run with a baseline. Fails if they have no placement in common.
     pub fn new(baseline: &Baseline, run: &Report) -> Result<Self, InvalidInput> {
-        baseline.refuse_rankings()?;
-        refuse_ranking(run, "this run")?;
+        baseline.check_comparable()?;
+        check_comparable(run, "this run")?;
 
         let pairs = pairs(baseline, run);
         if pairs.is_empty() {
@@ -276,7 +280,7 @@ fn changed_modules(earlier: &Report, run: &Report) -> Vec<String> {
 /// Returns the reason if the times of a run are not reliable.
 fn flaw(run: &Report) -> Option<&'static str> {
     if run.interrupted {
-        return Some("ended early");
+        return Some("stopped early");
     }
     // Such a run has no verdict of its own, which matters more than a busy machine.
     if run.generator.limited {

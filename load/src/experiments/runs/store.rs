@@ -38,7 +38,9 @@ pub struct Store {
 /// Marks a stored run as running, until this is dropped or the run is stored again.
 #[derive(Debug)]
 pub struct Running {
-    _locked: File,
+    /// Number of the run.
+    pub id: u32,
+    file: File,
 }
 
 /// Reason for a failed operation.
@@ -103,25 +105,38 @@ impl Store {
     /// Stores a report, sets its [`Report::run`], and deletes the oldest runs above [`RUNS_MAX`]. A report that is
     /// stored again keeps its number.
     pub fn save(&self, report: &mut Report, name: Option<String>, ended_unix_ms: u64) -> Result<u32, Error> {
-        let info = RunInfo {
-            id: 0,
-            name,
-            ended_unix_ms,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-        };
-        let id = self.write(report, info).map_err(|error| {
-            report.run = None;
-            self.failed(error)
-        })?;
+        let running = self.save_running(report, name, ended_unix_ms)?;
+        // A process that is just being forked shares the file, so closing it would not be enough.
+        running.file.unlock().map_err(|error| self.failed(error))?;
+
+        let id = running.id;
         self.delete_oldest(id)?;
         Ok(id)
     }
 
-    /// Tells all readers that a stored run goes on. Its file says that it has ended early, which is true if it is killed.
-    pub fn mark_running(&self, id: u32) -> Result<Running, Error> {
-        let file = File::open(self.path(id)).map_err(|error| self.failed(error))?;
-        file.lock().map_err(|error| self.failed(error))?;
-        Ok(Running { _locked: file })
+    /// Stores a run that goes on. Its report must say that it was stopped, which is true if its process is killed. No
+    /// older run is deleted for it, because it may never have a result.
+    pub fn save_running(
+        &self,
+        report: &mut Report,
+        name: Option<String>,
+        now_unix_ms: u64,
+    ) -> Result<Running, Error> {
+        let info = RunInfo {
+            id: 0,
+            name,
+            ended_unix_ms: now_unix_ms,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+        };
+        self.write(report, info).map_err(|error| {
+            report.run = None;
+            self.failed(error)
+        })
+    }
+
+    /// Returns true if the process of a run has not ended it yet.
+    pub fn is_running(&self, id: u32) -> bool {
+        File::open(self.path(id)).is_ok_and(|file| is_locked(&file))
     }
 
     /// Returns all runs, the newest first.
@@ -189,7 +204,7 @@ impl Store {
 
     /// Deletes a run, unless it is running.
     pub fn remove(&self, id: u32) -> Result<(), Error> {
-        if File::open(self.path(id)).is_ok_and(|file| is_locked(&file)) {
+        if self.is_running(id) {
             return Err(Error::Running(id));
         }
 
@@ -223,7 +238,7 @@ impl Store {
     }
 
     /// Writes a report under its number, or the next one.
-    fn write(&self, report: &mut Report, info: RunInfo) -> io::Result<u32> {
+    fn write(&self, report: &mut Report, info: RunInfo) -> io::Result<Running> {
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
@@ -241,8 +256,11 @@ impl Store {
         file.set_len(0)?;
         file.write_all(&json)?;
         file.sync_all()?;
+
+        // Before the file appears, so that no reader takes a running run for a stopped one.
+        file.lock()?;
         fs::rename(self.directory.join(PARTIAL_FILE), self.path(id))?;
-        Ok(id)
+        Ok(Running { id, file })
     }
 
     fn open(&self, file: &str) -> io::Result<File> {

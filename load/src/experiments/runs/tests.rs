@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Barrier;
 
 use super::*;
+use crate::reports::diff::RunDiff;
+use crate::reports::experiment::Experiment;
+use crate::reports::report::Report;
 use crate::reports::report::tests::comparison;
 
 /// A store in a new folder, which ends with the test.
@@ -44,19 +47,50 @@ fn run_that_is_stored_before_its_end_has_ended_early_only_without_its_process() 
     let test = TestStore::new();
     let mut report = comparison();
     report.interrupted = true;
-    let id = test.store.save(&mut report, None, 5).unwrap();
+    let running = test.store.save_running(&mut report, None, 5).unwrap();
+    let id = running.id;
     let state = || {
         let run = test.store.list().unwrap().remove(0);
         (run.running, run.interrupted)
     };
 
-    let running = test.store.mark_running(id).unwrap();
     assert_eq!(state(), (true, false));
     assert!(matches!(test.store.remove(id), Err(Error::Running(_))));
 
     drop(running);
     assert_eq!(state(), (false, true));
     test.store.remove(id).unwrap();
+}
+
+#[test]
+fn run_without_measurements_says_so_to_each_reader() {
+    let test = TestStore::new();
+    let mut started = Report::unmeasured(&Experiment::default(), "shop", "http://shop");
+    let running = test.store.save_running(&mut started, None, 5).unwrap();
+    let says = |sentence: &str| {
+        let report = test.store.read(1).unwrap();
+        assert_eq!(report.summary().title, sentence);
+        assert!(report.to_document().to_text().starts_with(sentence));
+        assert!(report.to_document().to_html().contains(sentence));
+        assert!(Report::from_json(report.to_json().as_bytes()).is_ok());
+
+        for (earlier, run) in [(report.clone(), comparison()), (comparison(), report)] {
+            let baseline = diff::Baseline {
+                name: "run 1".to_owned(),
+                runs: vec![earlier],
+                tolerance: diff::TOLERANCE,
+            };
+            let refusal = RunDiff::new(&baseline, &run).unwrap_err().reason;
+            assert!(refusal.contains("result"), "{refusal}");
+        }
+    };
+
+    assert!(test.store.list().unwrap()[0].running);
+    says("The run is still being measured, and has no result yet.");
+
+    drop(running);
+    assert!(test.store.list().unwrap()[0].interrupted);
+    says("The run was stopped before it had a result.");
 }
 
 #[test]
@@ -67,7 +101,7 @@ fn stored_report_is_read_unchanged() {
     test.store.save(&mut report, Some("main".to_owned()), 5).unwrap();
     assert_eq!(test.store.read(1).unwrap(), report);
     assert_eq!(
-        crate::reports::report::Report::from_json(&fs::read(test.path("1.json")).unwrap()),
+        Report::from_json(&fs::read(test.path("1.json")).unwrap()),
         Ok(report)
     );
     let [run] = test.store.list().unwrap().try_into().unwrap();

@@ -98,7 +98,7 @@ impl CostChange {
             Some(false) => {
                 format!("{subject} costs {now}, which is no clear change from the earlier {before}")
             }
-            None => format!("{subject} has no valid cost in one of the runs"),
+            None => format!("{subject} has no known cost in one of the runs"),
         };
 
         let calls = |count| format::plural(count, "call", "calls");
@@ -122,7 +122,7 @@ impl CostChange {
             change: self
                 .baseline
                 .with_interval()
-                .unwrap_or_else(|| "not valid".to_owned()),
+                .unwrap_or_else(|| "no result".to_owned()),
             interval_ns: interval_ns.map(|(low, high)| (base_ns + low, base_ns + high)),
             ..Bar::new(&self.other, other_ns)
         };
@@ -226,7 +226,7 @@ mod tests {
             ),
             (
                 cost(2.2, None, 1),
-                "The split has no valid cost in one of the runs: 1 call instead of 20.",
+                "The split has no known cost in one of the runs: 1 call instead of 20.",
             ),
         ] {
             let change = CostChange {

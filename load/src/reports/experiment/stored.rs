@@ -12,10 +12,7 @@ impl Experiment {
     /// Returns the experiment of a run. It names no requests, because a report from anyone must not choose a file to send.
     pub fn of_run(report: &Report) -> Self {
         if let Some(stored) = &report.experiment {
-            return Self {
-                requests: RequestChoice::default(),
-                ..Self::clone(stored)
-            };
+            return stored.without_requests();
         }
 
         // Reports of earlier versions have only the plan and the results.
@@ -27,6 +24,14 @@ impl Experiment {
             }
         }
         experiment
+    }
+
+    /// Returns what a report keeps. The requests can have secret values.
+    pub(crate) fn without_requests(&self) -> Self {
+        Self {
+            requests: RequestChoice::default(),
+            ..self.clone()
+        }
     }
 
     fn of_plan(plan: &RunPlan) -> Self {

@@ -175,7 +175,7 @@ impl Busy {
         }
 
         let method = format!(
-            "{} sent {} without a pause, and the others kept {} requests/s. Each side had {}, of which {} gave {} to {}.",
+            "{} sent {} without a pause, and the others kept a planned {} requests/s. Each side had {}, of which {} gave {} to {}.",
             plural(self.users as u64, "user", "users"),
             quoted(&self.busy_operations),
             format::significant(self.other_rate_per_s),

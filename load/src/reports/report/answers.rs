@@ -15,11 +15,15 @@ pub(super) fn all(report: &Report) -> Vec<OperationAnswer> {
     let operations = report.focus().map_or(&[][..], |focus| &focus.operations);
     let comparisons = report.comparisons.iter();
     comparisons
-        .flat_map(|comparison| operations.iter().map(move |name| answer(comparison, name)))
+        .flat_map(|comparison| {
+            operations
+                .iter()
+                .map(move |name| answer(report, comparison, name))
+        })
         .collect()
 }
 
-fn answer(comparison: &Comparison, operation: &str) -> OperationAnswer {
+fn answer(report: &Report, comparison: &Comparison, operation: &str) -> OperationAnswer {
     let metric = comparison.operation(operation).map(|compared| &compared.metric);
     let interval = metric.and_then(|metric| metric.interval);
     let subject = format!("\"{operation}\"");
@@ -32,9 +36,9 @@ fn answer(comparison: &Comparison, operation: &str) -> OperationAnswer {
             },
             format!("{}.", clause(&subject, metric)),
         ),
-        None if metric.is_some_and(is_withdrawn) => (
+        None if report.is_cut_short() || metric.is_some_and(is_withdrawn) => (
             OperationChange::Unknown,
-            format!("{subject} has no valid measurement."),
+            format!("For {subject}, {}.", why_unknown(report, comparison)),
         ),
         None => (
             OperationChange::Unknown,
@@ -81,10 +85,76 @@ pub(crate) fn clause(subject: &str, metric: &ComparedMetric) -> String {
 pub(crate) fn change(metric: &ComparedMetric) -> String {
     match measured(metric) {
         Some(measured) if metric.verdict.has_winner() => measured.difference(),
-        _ if is_withdrawn(metric) => "not valid".to_owned(),
+        _ if is_withdrawn(metric) => "no result".to_owned(),
         _ if metric.interval.is_none() => TOO_FEW.to_owned(),
         _ => metric.verdict.describe(metric.resolution),
     }
+}
+
+/// Like [`change`], but names the reason for which a verdict was withdrawn.
+pub(super) fn change_in(report: &Report, comparison: &Comparison, metric: &ComparedMetric) -> String {
+    match rejection(report, comparison) {
+        _ if !is_withdrawn(metric) => change(metric),
+        Some(Rejection::GeneratorLimited) => "not valid: generator-limited".to_owned(),
+        Some(Rejection::Shed(_)) => "not valid: requests shed".to_owned(),
+        None if report.interrupted => "stopped early".to_owned(),
+        None => change(metric),
+    }
+}
+
+/// Says in a clause why a comparison has no interval.
+pub(super) fn why_unknown(report: &Report, comparison: &Comparison) -> String {
+    let sides = sides_of(report, comparison);
+    if let Some(dead) = sides
+        .iter()
+        .find(|side| side.errors > 0 && side.errors == side.requests)
+    {
+        return format!(
+            "there is no result, because no request to {} succeeded",
+            dead.name
+        );
+    }
+
+    let requests = format::plural(
+        sides.iter().map(|side| side.requests).sum(),
+        "request",
+        "requests",
+    );
+    match rejection(report, comparison) {
+        Some(Rejection::GeneratorLimited) => {
+            "the measurements are not valid, because the load generator was the bottleneck".to_owned()
+        }
+        Some(Rejection::Shed(side)) => {
+            format!("the measurements are not valid, because {side} shed requests")
+        }
+        None if report.interrupted && report.resilience.is_none() => {
+            format!("the run was stopped after {requests}, too few to tell")
+        }
+        None => "there are too few measurements for a result".to_owned(),
+    }
+}
+
+/// Why the times of a comparison say nothing about its placements.
+enum Rejection<'r> {
+    GeneratorLimited,
+    /// This side has refused too many requests.
+    Shed(&'r str),
+}
+
+fn rejection<'r>(report: &'r Report, comparison: &Comparison) -> Option<Rejection<'r>> {
+    if report.generator.limited {
+        return Some(Rejection::GeneratorLimited);
+    }
+
+    let shedding = sides_of(report, comparison)
+        .into_iter()
+        .find(|side| side.is_shedding())?;
+    Some(Rejection::Shed(&shedding.name))
+}
+
+fn sides_of<'r>(report: &'r Report, comparison: &Comparison) -> Vec<&'r PlacementResult> {
+    let sides = report.compared(comparison);
+    sides.map_or_else(Vec::new, |(base, other)| vec![base, other])
 }
 
 /// Returns the times with their interval. That of a stored run can contradict its verdict, and is then left out.
@@ -154,7 +224,10 @@ fn compared_bars(report: &Report, operation: &str) -> Option<BarGroup> {
         bars.push(Bar {
             label: other.name.clone(),
             ns: other_ns,
-            change: metric.map_or_else(|| TOO_FEW.to_owned(), change),
+            change: metric.map_or_else(
+                || TOO_FEW.to_owned(),
+                |metric| change_in(report, comparison, metric),
+            ),
             interval_ns: metric
                 .and_then(|metric| metric.interval)
                 .map(|(low, high)| (base_ns + low, base_ns + high)),
@@ -223,7 +296,7 @@ mod tests {
         let mut comparison = Comparison::default();
         comparison.compare_operations(&together, &apart, &["check out".to_owned()], Test::new(1));
 
-        let found = answer(&comparison, "check out");
+        let found = answer(&Report::default(), &comparison, "check out");
         assert_eq!(found.change, OperationChange::Longer, "{found:?}");
         assert_eq!(found.other_ns.unwrap() - found.base_ns.unwrap(), 100_000_000);
         let (low, high) = found.added_ns.unwrap();

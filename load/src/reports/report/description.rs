@@ -19,6 +19,10 @@ impl Report {
     /// Returns the result in a few sentences, with which every format begins.
     pub fn summary(&self) -> LoadSummary {
         let mut summary = self.short_summary();
+        if self.without_result().is_some() {
+            return summary;
+        }
+
         // A document has these in places of their own.
         summary.sentences.extend(self.loop_sentence());
         if self.ranking.is_some() {
@@ -56,6 +60,13 @@ impl Report {
     }
 
     fn short_summary(&self) -> LoadSummary {
+        if let Some(state) = self.without_result() {
+            return LoadSummary {
+                title: format!("The run {state}."),
+                ..LoadSummary::default()
+            };
+        }
+
         let mut sentences = summary::sentences(self).into_iter();
         let warnings = self.warnings();
         let result = sentences.next().unwrap_or_default();
@@ -138,6 +149,14 @@ impl Report {
     /// Describes the report independently of its format.
     pub fn to_document(&self) -> Document {
         let summary = self.short_summary();
+        if self.without_result().is_some() {
+            return Document {
+                title: summary.title,
+                details: self.details(),
+                ..Document::default()
+            };
+        }
+
         let of_baseline = self.baseline.iter().flat_map(RunDiff::warnings);
         let warnings = of_baseline
             .chain(texts(&summary.warnings))
@@ -218,7 +237,7 @@ impl Report {
     fn leading_section(&self) -> Option<Section> {
         match (&self.peak, self.comparisons.first()) {
             (Some(peak), _) => Some(peak::section(self, peak)),
-            (None, None) => edges::section(self, self.placements.first()?, edges::COSTLIEST),
+            (None, None) => edges::section(self.placements.first()?, edges::COSTLIEST),
             (None, Some(first)) => {
                 edges::added_section(self, first, &answers::ranked(self, first).first()?.name)
             }
@@ -246,7 +265,7 @@ impl Report {
         sections.extend(
             self.placements
                 .iter()
-                .filter_map(|placement| edges::section(self, placement, usize::MAX)),
+                .filter_map(|placement| edges::section(placement, usize::MAX)),
         );
         sections.extend(loops::costliest(self).and_then(loops::section));
         sections.extend(queries::sections(self));
@@ -311,9 +330,9 @@ impl Report {
             .collect()
     }
 
-    /// Returns the rate to which the results belong, as the end of a heading.
+    /// Returns the measured rate of all placements, as the end of a heading.
     pub(super) fn at_rate(&self) -> String {
-        format!(" at {} requests/s", format::significant(self.rate_per_s))
+        at_rate(&self.placements)
     }
 
     /// Returns the base and the other placement of a comparison.
@@ -342,7 +361,7 @@ impl Report {
         };
         let early = match (self.running, self.interrupted) {
             (true, _) => ", still running",
-            (false, true) => ", cut short",
+            (false, true) => ", stopped early",
             (false, false) => "",
         };
         let is_single = self
@@ -359,6 +378,20 @@ impl Report {
             Some(faults) => format!("{length}{early}{rate} · {faults} · {load}"),
         }
     }
+}
+
+/// Returns the rate that these placements were really offered, as the end of a heading. Arrivals are random, so it
+/// differs from the planned one.
+pub(super) fn at_rate<'p>(placements: impl IntoIterator<Item = &'p PlacementResult>) -> String {
+    let rates = placements.into_iter().map(|placement| placement.offered_per_s);
+    let mut rates = Vec::from_iter(rates.filter(|rate| *rate > 0.0));
+    rates.sort_by(f64::total_cmp);
+
+    let Some((low, high)) = rates.first().zip(rates.last()) else {
+        return String::new();
+    };
+    let [low, high] = [*low, *high].map(format::significant);
+    format!(" at {} requests/s", format::range(&low, &high))
 }
 
 #[cfg(test)]

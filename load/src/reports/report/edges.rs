@@ -107,7 +107,7 @@ pub(super) fn remote_calls(count: f64) -> String {
 }
 
 /// Returns so many of the costliest edges of a placement.
-pub(super) fn section(report: &Report, placement: &PlacementResult, count: usize) -> Option<Section> {
+pub(super) fn section(placement: &PlacementResult, count: usize) -> Option<Section> {
     let calls = placement.calls.as_ref()?;
     let mut table = Table::new(&[
         ("calls", "The calling and the called handler."),
@@ -129,7 +129,11 @@ pub(super) fn section(report: &Report, placement: &PlacementResult, count: usize
     }
     let which = if count < calls.edges.len() { "Costliest edges" } else { "All edges" };
     let traces = format::plural(calls.requests, "trace", "traces");
-    let heading = format!("{which} in {}{}", placement.name, report.at_rate());
+    let heading = format!(
+        "{which} in {}{}",
+        placement.name,
+        super::description::at_rate([placement])
+    );
     let explanation = format!(
         "An average request of {traces} of this run. The wait is the time of a call without the work of the called \
          handler. It is 0 for a call that the request does not wait for."

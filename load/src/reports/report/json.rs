@@ -91,7 +91,7 @@ impl Report {
         }
 
         match report.schema {
-            SCHEMA if !report.placements.is_empty() => Ok(report),
+            SCHEMA if !report.placements.is_empty() || report.without_result().is_some() => Ok(report),
             0 | SCHEMA => Err(invalid!("not a report of `cleave load`")),
             newer => Err(invalid!(
                 "it has schema {newer}, which only a later version of Cleave can read"

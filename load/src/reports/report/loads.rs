@@ -10,7 +10,10 @@ pub(super) fn sections(report: &Report) -> Vec<Section> {
     let mut sections = Vec::new();
     for (index, compared) in report.comparisons.iter().enumerate() {
         let mut table = Table::new(&[
-            ("#requests/s", "The offered load."),
+            (
+                "#planned rate",
+                "The requests per second that were planned. The measured rate differs by chance.",
+            ),
             (
                 "metric",
                 "What is compared: a percentile of the latency, or the CPU time.",

@@ -90,7 +90,11 @@ pub(super) fn section(report: &Report, placement: &PlacementResult) -> Section {
         row(name, placement.requests, placement.errors, latency);
     }
     Section::with_table(
-        &format!("Operations in {}{}", placement.name, report.at_rate()),
+        &format!(
+            "Operations in {}{}",
+            placement.name,
+            super::description::at_rate([placement])
+        ),
         table,
     )
     .introduced_by(placement.statuses_text())

@@ -28,7 +28,7 @@ pub(super) fn section(report: &Report) -> Section {
     row("offered per second", |of| {
         Some(format::significant(of.offered_per_s))
     });
-    row("responses per second", |of| {
+    row("successful per second", |of| {
         Some(format::significant(of.answered_per_s))
     });
     row("capacity per second", |of| {

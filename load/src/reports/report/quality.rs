@@ -74,7 +74,7 @@ fn generator(report: &Report) -> String {
 fn machine(report: &Report) -> String {
     let machine = &report.machine;
     let location = match (machine.same_host, report.other_machines() as u64) {
-        (true, 0) => "both sides on this host, no real network".to_owned(),
+        (true, 0) => "all on this host, no real network".to_owned(),
         (true, others) => format!(
             "the target is on this host, and {} {} handlers",
             format::plural(others, "other machine", "other machines"),

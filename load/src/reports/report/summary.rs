@@ -195,7 +195,7 @@ fn cost(report: &Report, comparison: &Comparison, subject: &str) -> String {
             answers::clause(&format!("\"{}\"", first.name), &first.metric)
         }
         (_, Some(median)) => answers::clause("the median request", median),
-        (_, None) => "there are not enough valid measurements for a result".to_owned(),
+        (_, None) => answers::why_unknown(report, comparison),
     };
     let cause = if has_only_own_hops(report, comparison) { ONLY_OWN_HOPS } else { "" };
     format!("{subject}, {latency}.{cause}")
@@ -229,7 +229,10 @@ fn resources(
     let label = cpu_label(&[base, other]);
     let cpu = comparison.metric(CPU).map(|cpu| {
         let [from, to] = [cpu.base, cpu.other].map(|seconds| format::duration_f64(seconds * 1e9));
-        format!("{label}{of}: {from} → {to} ({}).", answers::change(cpu))
+        format!(
+            "{label}{of}: {from} → {to} ({}).",
+            answers::change_in(report, comparison, cpu)
+        )
     });
     let is_distorted = base.has_other_traffic() || other.has_other_traffic();
     let cpu = cpu.or_else(|| is_distorted.then(|| format!("CPU time per request{of}: {CPU_UNKNOWN}.")));

@@ -312,7 +312,7 @@ fn text_fits_100_columns() {
     }
     for row in [
         "capacity per second",
-        "responses per second",
+        "successful per second",
         "bytes per request",
         "memory",
         "cold starts",

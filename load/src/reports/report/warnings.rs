@@ -8,6 +8,7 @@ use cleave_protocol::api::load_tests::{LoadWarning, LoadWarningKind as Kind};
 use cleave_report::format;
 
 use super::{PlacementResult, Report, cores};
+use crate::node::lease;
 use crate::node::machine::Machine;
 use crate::reports::changed_answers;
 
@@ -41,7 +42,9 @@ impl Report {
             warn(Kind::ChangedAnswers, false, text);
         }
         if let Some(text) = self.changes_text() {
-            warn(Kind::Changed, false, text);
+            // A lost lease is the last thing that a run learns about its node.
+            let decisive = self.ended_by().or(self.changes.last());
+            warn(decisive.map_or(Kind::Changed, lease::cause_of), false, text);
         }
         if let Some(text) = other_traffic(&self.placements) {
             // The result of a measurement of replicas is CPU time.
@@ -120,7 +123,7 @@ impl Report {
                 self.changes.len() - CHANGES_MAX
             ));
         }
-        (!texts.is_empty()).then(|| format!("The node changed during the run: {}.", texts.join("; ")))
+        (!texts.is_empty()).then(|| format!("During the run, {}.", texts.join("; ")))
     }
 
     /// Returns true if the times of the run are not reliable.

@@ -54,7 +54,7 @@ pub enum Error {
     #[error("a load test is running; wait for its end or stop it")]
     Busy,
     /// The test that has stored this run would store it again at its end.
-    #[error("run {0} is still being measured; wait for its end or stop it")]
+    #[error("{}", runs::Error::Running(*.0))]
     InProgress(u32),
     /// No run has this number.
     #[error("there is no stored run {0}; `cleave load ls` lists them")]
@@ -274,12 +274,16 @@ impl LoadTests {
             test.has_report &= !test.is_deleted;
         }
 
+        let ids = stored_runs.iter().flatten().copied();
+        let running_runs = ids.filter(|id| self.store.is_running(*id)).collect();
+
         let file = self.scenario_file();
         LoadTestStatus {
             test,
             has_scenario: file.is_some(),
             scenario_file: file.map(|file| file.display().to_string()),
             stored_runs,
+            running_runs,
         }
     }
 

@@ -58,25 +58,29 @@ pub(super) fn find_baseline(
     tolerance: Option<f64>,
     folder: &FolderArgs,
 ) -> Result<Baseline, Error> {
-    let newest = folder.find(selector)?;
+    let mut newest = folder.find(selector)?;
+    let is_name = !is_file(selector) && Store::check_name(selector).is_ok();
+    let mut named = if is_name { folder.store()?.list()? } else { Vec::new() };
+    // A run that is running, or was killed early, must not hide the earlier ones with its name.
+    named.retain(|run| run.name.as_deref() == Some(selector) && !run.placements.is_empty());
+    if let Some(measured) = named.first().filter(|_| newest.without_result().is_some()) {
+        newest = folder.store()?.read(measured.id)?;
+    }
+
     let id = newest.run.as_ref().map_or(0, |run| run.id);
     let mut baseline = Baseline {
         name: if is_file(selector) { format!("`{selector}`") } else { format!("run {id}") },
         runs: vec![newest],
         tolerance: tolerance.unwrap_or(TOLERANCE),
     };
-    if is_file(selector) || Store::check_name(selector).is_err() {
+    if !is_name {
         return Ok(baseline);
     }
+
     let store = folder.store()?;
-    let runs = store.list()?;
-    let similar = runs
+    let similar = named
         .iter()
-        .filter(|run| {
-            run.id != id
-                && run.name.as_deref() == Some(selector)
-                && baseline.check(&run.scenario, run.rate_per_s).is_ok()
-        })
+        .filter(|run| run.id != id && baseline.check(&run.scenario, run.rate_per_s).is_ok())
         .take(BASELINE_RUNS_MAX - 1);
     let earlier: Vec<Report> = similar.filter_map(|run| store.read(run.id).ok()).collect();
     baseline.runs.extend(earlier);
@@ -99,7 +103,7 @@ impl Execution {
 
         let found = find_baseline(selector, checks.tolerance, &self.output.saving.folder);
         let baseline = found.map_err(Error::usage)?;
-        baseline.refuse_rankings()?;
+        baseline.check_comparable()?;
         if self.repeated.is_none() {
             self.experiment.complete_from(baseline.newest());
         }

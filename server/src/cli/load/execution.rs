@@ -5,7 +5,6 @@ use std::process::ExitCode;
 use cleave_common::clock::Clock;
 use cleave_load::experiments::measure::{self, Outcome, Setting};
 use cleave_load::experiments::run::{Options, USERS};
-use cleave_load::experiments::runs::Running;
 use cleave_load::experiments::runs::diff::Baseline;
 use cleave_load::experiments::verify::concurrent::ComposedFile;
 use cleave_load::reports::diff::RunDiff;
@@ -19,6 +18,7 @@ use cleave_placement::plan::CHILDREN_MAX;
 
 use super::check_answers::{self, Findings};
 use super::output::OutputArgs;
+use super::saving::OwnRun;
 use super::temporary_node::TemporaryNode;
 use super::{Requests, default_target, interruptible, proposals, sides};
 use crate::cli::error::{Error, failed};
@@ -40,6 +40,7 @@ pub(super) struct Execution {
     pub(super) ranked: Option<Box<Report>>,
     /// The runs that the experiment names as its baseline, once they are read.
     pub(super) baseline: Option<Baseline>,
+    pub(super) own_run: OwnRun,
 }
 
 /// The node on which an experiment runs.
@@ -69,6 +70,7 @@ impl Execution {
             repeated: None,
             ranked: None,
             baseline: None,
+            own_run: OwnRun::default(),
         }
     }
 
@@ -81,7 +83,10 @@ impl Execution {
 
         let is_named = named.is_some();
         let mut shop = None;
-        let outcome = match Box::pin(self.choose_and_send(named, &mut shop)).await {
+        let outcome = Box::pin(self.choose_and_send(named, &mut shop)).await;
+        self.output.saving.finish(&self.own_run);
+
+        let outcome = match outcome {
             Ok(code) => Ok(code),
             Err(error) => Err(self.with_remedy(error, is_named).await),
         };
@@ -162,8 +167,7 @@ impl Execution {
         self.check_unconfirmed(&setting.options).await?;
 
         let began_unix_ms = Clock::system().unix_ms();
-        let mut running = None;
-        let measuring = async |stop: &Stop| Box::pin(self.measure(&setting, stop, &mut running)).await;
+        let measuring = async |stop: &Stop| Box::pin(self.measure(&setting, stop)).await;
         match interruptible(measuring).await? {
             Outcome::Measured(mut report) => {
                 let code = self.deliver(&mut report)?;
@@ -235,31 +239,27 @@ impl Execution {
         })
     }
 
-    /// `running` gets the mark of a run that is stored before its end.
-    async fn measure(
-        &self,
-        setting: &Setting,
-        stop: &Stop,
-        running: &mut Option<Running>,
-    ) -> Result<Outcome, Error> {
+    /// Measures, and stores the run at its start and before its faults.
+    async fn measure(&self, setting: &Setting, stop: &Stop) -> Result<Outcome, Error> {
         let sink = self.sink();
         let findings = match &self.node {
             NodeKind::OfFiles { composed, .. } => check_answers::run(setting, composed, stop, &sink).await?,
             NodeKind::Running | NodeKind::Demo => Findings::default(),
         };
 
+        let store_start = |mut report: Report| {
+            self.save_running(&mut report);
+        };
         let mut has_findings = false;
         let store_costs = |report: &mut Report| {
             findings.add_to(report, &sink);
             has_findings = true;
-            // If this fails, so does the attempt at the end, which names the reason.
-            if let Ok(Some(run)) = self.save(report) {
-                let store = self.output.saving.folder.store().ok();
-                *running = store.and_then(|store| store.mark_running(run).ok());
+            if let Some(run) = self.save_running(report) {
                 self.output.progress.report_stored(run);
             }
         };
-        let outcome = Box::pin(measure::run(&self.experiment, setting, stop, &sink, store_costs)).await;
+        let measuring = measure::run(&self.experiment, setting, stop, &sink, store_start, store_costs);
+        let outcome = Box::pin(measuring).await;
         let mut outcome = outcome.map_err(|error| findings.explain(error.into()))?;
 
         if let Outcome::Measured(report) = &mut outcome
@@ -295,10 +295,19 @@ impl Execution {
     }
 
     fn save(&self, report: &mut Report) -> Result<Option<u32>, Error> {
+        self.name_baseline(report);
+        self.output.saving.save(report, &self.own_run)
+    }
+
+    fn save_running(&self, report: &mut Report) -> Option<u32> {
+        self.name_baseline(report);
+        self.output.saving.save_running(report, &self.own_run)
+    }
+
+    fn name_baseline(&self, report: &mut Report) {
         if let Some(stored) = &mut report.experiment {
             stored.checks.baseline = self.lasting_baseline();
         }
-        self.output.saving.save(report)
     }
 
     /// Prints if the run was stored. Returns false if it was not although the user asked for it.

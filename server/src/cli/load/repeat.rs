@@ -151,6 +151,9 @@ pub(super) fn execution(
     }
     experiment.size_for_per_s = size_for_per_s.or(experiment.size_for_per_s);
 
+    if let Some(state) = report.without_result() {
+        return Err(fail(&format!("it {state}")));
+    }
     let plan = report.plan.ok_or_else(|| fail("its report has no `plan`"))?;
     let original = original_scenario(&requests, &plan).map_err(Error::failed)?;
     let mut scenario = plan

@@ -7,7 +7,6 @@ use cleave_common::clock::Clock;
 use cleave_load::reports::diff::RunDiff;
 use cleave_protocol::api::Build;
 use cleave_protocol::api::load_runs::{LoadRun, LoadRunPlacement};
-use cleave_protocol::api::load_tests::LoadWarningKind;
 use cleave_protocol::format::{age, count, duration, significant};
 
 use super::checks::{ToleranceArgs, find_baseline};
@@ -153,18 +152,17 @@ fn table(runs: &[LoadRun], now_unix_ms: u64) -> String {
     // A ranking has too many sides for a line.
     let each = |run: &LoadRun, cell: fn(&LoadRunPlacement) -> String| {
         or_dash(
-            run.verdict
-                .is_none()
+            (run.verdict.is_none() && !run.placements.is_empty())
                 .then(|| list(run.placements.iter().map(cell))),
         )
     };
     Table::new(runs)
-        .if_empty("no stored runs; `cleave load` stores each run in which a request succeeds\n")
+        .if_empty("no stored runs; `cleave load` and `cleave compare` store theirs\n")
         .right("RUN", |run| run.id)
         .left("NAME", |run| or_dash(run.name.as_ref()))
         .right("AGE", |run| age(now_unix_ms.saturating_sub(run.ended_unix_ms)))
         .left("SCENARIO", |run| &run.scenario)
-        .right("RATE", |run| {
+        .right("PLANNED RATE", |run| {
             or_dash((run.rate_per_s > 0.0).then(|| format!("{}/s", significant(run.rate_per_s))))
         })
         .left("PLACEMENT", |run| each(run, |placement| placement.name.clone()))
@@ -175,10 +173,11 @@ fn table(runs: &[LoadRun], now_unix_ms: u64) -> String {
             each(run, |placement| or_dash(placement.p99_ns.map(duration)))
         })
         .right("ERRORS", |run| {
-            count(run.placements.iter().map(|placement| placement.errors).sum())
+            let errors = run.placements.iter().map(|placement| placement.errors);
+            or_dash(errors.reduce(u64::saturating_add).map(count))
         })
         .left("RESULT", result)
-        .optional(&["SCENARIO", "P99", "ERRORS", "RATE"])
+        .optional(&["SCENARIO", "P99", "ERRORS", "PLANNED RATE"])
         .cut_short(|run| Some(format!("cannot be read: {}", run.damaged.as_ref()?)))
         .render_list()
 }
@@ -192,7 +191,7 @@ fn result(run: &LoadRun) -> String {
     let has_changed = run
         .warnings
         .iter()
-        .any(|warning| warning.kind == LoadWarningKind::Changed);
+        .any(|warning| warning.kind.is_outside_change());
     let is_dead = run
         .placements
         .iter()
@@ -213,7 +212,7 @@ fn result(run: &LoadRun) -> String {
     if parts.is_empty() && run.verdict.is_none() && !run.interrupted {
         parts.push("ok");
     }
-    parts.extend(run.interrupted.then_some("ended early"));
+    parts.extend(run.interrupted.then_some("stopped early"));
     parts.extend(
         run.build
             .filter(|build| *build != Build::Release)
@@ -311,7 +310,7 @@ fn rm(args: &RemoveArgs) -> Result<(), Error> {
     }
     let names: Vec<String> = ids.iter().map(ToString::to_string).collect();
     match names.as_slice() {
-        [] => eprint_line("no stored runs"),
+        [] => eprint_line("no stored runs that have ended"),
         [id] => eprint_line(&format!("deleted run {id}")),
         names => eprint_line(&format!("deleted {} runs: {}", names.len(), names.join(", "))),
     }
@@ -328,7 +327,7 @@ mod tests {
             interrupted: true,
             ..LoadRun::default()
         };
-        assert_eq!(result(&stopped), "ended early");
+        assert_eq!(result(&stopped), "stopped early");
     }
 
     #[test]

@@ -92,7 +92,7 @@ fn comparison_calls_no_handler_of_the_operator_and_is_incomplete_until_its_fault
         report["interrupted"] == true && screen.contains("Stopped early"),
         "{screen}"
     );
-    assert!(listed().contains("ended early"));
+    assert!(listed().contains("stopped early"));
     assert_eq!(calls(), before);
 
     let plain = "--scenario requests.toml --rate 10 --duration 500ms --warmup 0s";

@@ -217,7 +217,7 @@ fn slowdown_is_a_regression_above_the_tolerance() {
     assert!(
         compare(&before, &cut_short)
             .summary()
-            .contains("this run (ended early)")
+            .contains("this run (stopped early)")
     );
     for factor in [0.5, 2.0] {
         let stopped = Report {

@@ -39,7 +39,7 @@ In apart, \"index\" waits for 4 remote calls in sequence between handlers, so ea
 millisecond of their round trip adds 4 ms.
 2 earlier runs found +1.20 to +1.70 ms for \"index\".
 Messages to email, for which no request waits: done after 1.00 ms → 90.0 ms.
-6 rounds at 150 requests/s · scenario \"shop\" · --details shows more
+6 rounds at 100 requests/s · scenario \"shop\" · --details shows more
 ";
     assert_eq!(report.to_document().to_screen(), expected);
 }
@@ -110,7 +110,7 @@ fn each_verdict_has_its_words() {
     assert!(open.summary().title.ends_with(words), "{}", open.summary().title);
     assert!(open.to_document().to_screen().contains("a longer --duration"));
     open.comparisons[0].operations.clear();
-    assert!(open.summary().title.contains("not enough valid measurements"));
+    assert!(open.summary().title.contains("too few measurements"));
     // A stored run can have such an interval.
     let uncertain = with_index(ComparedMetric {
         interval: Some((-1e8, 7e8)),
@@ -129,6 +129,44 @@ fn each_verdict_has_its_words() {
         open.summary().title,
         "Together served 99.9 requests/s: half of them within 1.00 ms, and 99 % within 2.00 ms."
     );
+}
+
+#[test]
+fn headings_have_the_measured_rate() {
+    let mut report = comparison();
+    report.placements[1].offered_per_s = 120.0;
+
+    let text = report.to_document().to_text();
+
+    assert!(text.contains("Resources at 100 to 120 requests/s"), "{text}");
+    assert!(text.contains("Operations in apart at 120 requests/s"), "{text}");
+    assert!(!text.contains("at 150 requests/s"), "{text}");
+}
+
+#[test]
+fn only_rejected_measurements_are_called_not_valid() {
+    let mut report = comparison();
+    report.thresholds.clear();
+    report.comparisons[0].withdraw_verdicts();
+    report.interrupted = true;
+    for side in &mut report.placements {
+        (side.requests, side.errors) = (12, 0);
+    }
+
+    let title = report.summary().title;
+    assert!(
+        title.contains("stopped after 24 requests, too few to tell"),
+        "{title}"
+    );
+    assert!(!report.to_document().to_text().contains("valid"));
+
+    report.generator.limited = true;
+    let title = report.summary().title;
+    assert!(title.contains("not valid, because the load generator"), "{title}");
+
+    report.placements[1].errors = 12;
+    let title = report.summary().title;
+    assert!(title.contains("no request to apart succeeded"), "{title}");
 }
 
 #[test]
@@ -165,7 +203,7 @@ fn columns_of_the_edges_multiply() {
     // The median differs from the mean, as with a few slow calls.
     let edge = &mut report.placements[1].calls.as_mut().unwrap().edges[0];
     (edge.calls_per_request, edge.overhead_ns, edge.request_overhead_ns) = (1.3, 419_000, 2_080_000);
-    let section = edges::section(&report, &report.placements[1], 1).unwrap();
+    let section = edges::section(&report.placements[1], 1).unwrap();
     let row = &section.table.unwrap().rows[0];
     assert_eq!([1, 2, 3].map(|at| &row[at].text), ["1.30", "1.60 ms", "2.08 ms"]);
 }

@@ -107,7 +107,7 @@ ad               <150 µs  <150 µs    2 %     95 %       0  no gain
 For 200 requests/s, the split needs ≈4.0 cores at 60 % utilization.
 Services: rest ≈1.5 cores, ≈2 × 50.0 MB; catalog ≈2.5 cores, ≈3 × 50.0 MB.
 The size holds for this machine's speed during a measurement of 4 s.
-6 rounds at 150 requests/s · scenario \"shop\" · --details shows more
+6 rounds at 100 requests/s · scenario \"shop\" · --details shows more
 Apply it: cleave place together --split catalog
 ";
     assert_eq!(report.to_document().to_screen(), expected);

@@ -146,3 +146,20 @@ fn ranking_has_no_rate_to_lower() {
         ["In all 9 sides, the server and the load generator left hardly a CPU core free."]
     );
 }
+
+#[test]
+fn lost_node_is_not_called_changed() {
+    for (text, label) in [
+        ("the placement was changed", "node changed"),
+        ("the node could no longer be reached", "node unreachable"),
+        ("the node was restarted", "node restarted"),
+    ] {
+        let mut report = Report::default();
+        report.changes.push(OutsideChange {
+            after_ms: 2_000,
+            text: text.to_owned(),
+        });
+
+        assert_eq!(report.warnings()[0].kind.label(), label);
+    }
+}

@@ -291,7 +291,10 @@ async fn entered_scenario_belongs_to_its_user_and_ends_with_its_run() {
     assert_eq!(repeated(None), None);
 
     // The test would store it again.
-    let running = tests.store.mark_running(7).unwrap();
+    let mut report = Report::default();
+    report.run.get_or_insert_default().id = 7;
+    let running = tests.store.save_running(&mut report, None, 0).unwrap();
+    assert_eq!(tests.status().running_runs, [7]);
     assert!(matches!(tests.remove(7), Err(Error::InProgress(7))));
     drop(running);
     tests.current.lock().as_mut().unwrap().progress.test.state = LoadTestState::Finished;

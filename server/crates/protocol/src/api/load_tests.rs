@@ -146,6 +146,9 @@ pub struct LoadTestStatus {
     /// Numbers of the stored runs, the newest first. Absent if their folder cannot be read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stored_runs: Option<Vec<u32>>,
+    /// Those of them that are still being measured, wherever they were started.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub running_runs: Vec<u32>,
 }
 
 /// A load test that this node started.
@@ -275,6 +278,12 @@ pub enum LoadWarningKind {
     OtherTraffic,
     /// The node was changed during the run.
     Changed,
+    /// The node stopped answering during the run, for example because it was killed.
+    NodeUnreachable,
+    /// The node was restarted during the run.
+    NodeRestarted,
+    /// Another client has ended the experiment.
+    EndedByClient,
     /// No request has reached some of the handlers that a comparison moves.
     Unreached,
     /// Some requests get other answers after the split.
@@ -282,6 +291,14 @@ pub enum LoadWarningKind {
 }
 
 impl LoadWarningKind {
+    /// Returns true if something has happened to the node that was not part of the experiment.
+    pub fn is_outside_change(self) -> bool {
+        matches!(
+            self,
+            Self::Changed | Self::NodeUnreachable | Self::NodeRestarted | Self::EndedByClient
+        )
+    }
+
     /// Returns a few words for a list of runs.
     pub fn label(self) -> &'static str {
         match self {
@@ -294,6 +311,9 @@ impl LoadWarningKind {
             Self::ColdStarts => "cold starts",
             Self::OtherTraffic => "other traffic",
             Self::Changed => "node changed",
+            Self::NodeUnreachable => "node unreachable",
+            Self::NodeRestarted => "node restarted",
+            Self::EndedByClient => "ended by another client",
             Self::Unreached => "handlers not reached",
             Self::ChangedAnswers => "answers changed",
         }

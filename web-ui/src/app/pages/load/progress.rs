@@ -35,6 +35,8 @@ pub struct LoadStatus {
     pub has_scenario: RwSignal<Option<bool>>,
     /// Numbers of the stored runs. `None` until they are known.
     pub stored_runs: RwSignal<Option<Vec<u32>>>,
+    /// Those of them that are still being measured.
+    pub running_runs: RwSignal<Vec<u32>>,
     is_reading: StoredValue<bool>,
 }
 
@@ -45,6 +47,7 @@ impl LoadStatus {
             test: RwSignal::new(None),
             has_scenario: RwSignal::new(None),
             stored_runs: RwSignal::new(None),
+            running_runs: RwSignal::new(Vec::new()),
             is_reading: StoredValue::new(false),
         };
         fetch_on_connect(move || status.read());
@@ -77,6 +80,7 @@ impl LoadStatus {
             if let Some(status) = response.ok().filter(|_| known() == before) {
                 set_if_changed(self.has_scenario, Some(status.has_scenario));
                 set_if_changed(self.stored_runs, status.stored_runs);
+                set_if_changed(self.running_runs, status.running_runs);
                 let test = status
                     .test
                     .or_else(|| load_test::lost(self.test.try_get_untracked()??));

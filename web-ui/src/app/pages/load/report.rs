@@ -44,7 +44,10 @@ impl ShownRun {
     /// Reads the run again when its test ends, and when it or the baseline is deleted.
     fn follow(id: u32, baseline: Option<u32>) -> Self {
         let LoadStatus {
-            test, stored_runs, ..
+            test,
+            stored_runs,
+            running_runs,
+            ..
         } = LoadStatus::poll();
         let run = Self {
             id,
@@ -60,8 +63,10 @@ impl ShownRun {
         let is_gone = Memo::new(move |_| {
             stored_runs.is_some_and(|stored| baseline.into_iter().chain([id]).any(|id| !stored.contains(&id)))
         });
+        let is_running = Memo::new(move |_| running_runs.with(|running| running.contains(&id)));
 
         fetch_on_connect(move || {
+            follow(is_running);
             // A ranking can choose its cut after it was first stored.
             follow(run.is_incomplete);
             follow(is_gone);

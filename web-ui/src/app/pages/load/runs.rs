@@ -33,7 +33,7 @@ const COLUMNS: [Column<'static>; 10] = [
         "The placements that were measured. Each has its own line of results.",
     ),
     Column::new(
-        "rate",
+        "planned rate",
         "num wide",
         "Requests per second that the load generator was set to send.",
     ),
@@ -61,7 +61,10 @@ type SelectedRuns = RwSignal<Vec<u32>>;
 
 pub fn card(
     LoadStatus {
-        test, stored_runs, ..
+        test,
+        stored_runs,
+        running_runs,
+        ..
     }: LoadStatus,
 ) -> AnyView {
     let selected: SelectedRuns = RwSignal::new(Vec::new());
@@ -71,6 +74,7 @@ pub fn card(
     let newest = Memo::new(move |_| test.and_then(|test| Some((test.run?, test.state))));
     Effect::new(move |_| {
         follow(newest);
+        running_runs.track();
         if let Some(stored) = stored_runs.get() {
             selected.update(|selected| selected.retain(|id| stored.contains(id)));
         }
@@ -169,18 +173,21 @@ fn row(run: &LoadRun, selected: SelectedRuns) -> AnyView {
         .as_ref()
         .filter(|_| !run.interrupted)
         .map(|text| view! { <p class="small">{prose::with_code(text)}</p> });
-    let stopped = run
-        .interrupted
-        .then(|| view! { " " <span class="state soft">"Stopped"</span> });
+    let state = load_test::state(run).map(|text| view! { " " <span class="state soft">{text}</span> });
+    let rate = if run.rate_per_s > 0.0 {
+        format::rate(run.rate_per_s)
+    } else {
+        "–".to_owned()
+    };
     let is_selected = move || selected.with(|selected| selected.contains(&id));
     let choose = move |_| selected.update(|selected| toggle(selected, id));
     view! {
         <tr data-run=id.to_string()>
             <td class="choice"><input type="checkbox" data-choose="" aria-label=format!("Compare run {id}") prop:checked=is_selected on:change=choose /></td>
             <td class="num"><a class="row-link" data-row="" href=Route::Load(Some(id)).path()>{id}</a></td>
-            <td class="load-run"><span data-kind="">{load_test::kind(run)}</span>{stopped}{warnings}<p class="small soft">{label}</p>{verdict}</td>
+            <td class="load-run"><span data-kind="">{load_test::kind(run)}</span>{state}{warnings}<p class="small soft">{label}</p>{verdict}</td>
             <td class="load-sides">{each(|placement| placement.name.clone())}</td>
-            <td class="num wide">{format::rate(run.rate_per_s)}</td>
+            <td class="num wide">{rate}</td>
             <td class="num">{each(|placement| duration(placement.p50_ns))}</td>
             <td class="num">{each(|placement| duration(placement.p99_ns))}</td>
             <td class="num wide">{each(|placement| duration(placement.cpu_seconds_per_request.map(|seconds| (seconds * 1e9) as u64)))}</td>
