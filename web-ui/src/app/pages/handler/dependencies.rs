@@ -2,7 +2,7 @@
 
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::edges::Edge;
-use cleave_protocol::api::handlers::{Import, ImportKind, describe_unsupported};
+use cleave_protocol::api::handlers::{Handler, Import, ImportKind, describe_unsupported};
 use leptos::prelude::*;
 
 use crate::app::components::badges;
@@ -150,7 +150,7 @@ fn import_row(import: &Import, own: &HandlerName) -> AnyView {
         (_, None) => absent_provider(import, own),
     };
     let is_handler = import.kind == ImportKind::Handler;
-    let others = is_handler.then(|| alternative_providers(import, own)).flatten();
+    let others = is_handler.then(|| alternative_providers(import, own));
     view! {
         <li data-met=(!is_handler || import.served_by.is_some()).to_string()>
             <span class="import-line"><span class="interface-name">{import.interface.to_string()}</span>{provider}</span>
@@ -186,26 +186,39 @@ fn absent_provider(import: &Import, own: &HandlerName) -> AnyView {
     .into_any()
 }
 
-/// Returns the other handlers that export the same interface.
-fn alternative_providers(import: &Import, own: &HandlerName) -> Option<AnyView> {
-    let names: Vec<String> = live().handlers.with_untracked(|list| {
-        let handlers = list.items().iter();
-        let could = handlers.filter(|other| {
-            other.name != *own
-                && !other.stopped
-                && Some(&other.name) != import.served_by.as_ref()
-                && other
-                    .exports
-                    .iter()
-                    .any(|export| export.interface.is_compatible_with(&import.interface))
-        });
-        could.map(|other| other.name.to_string()).collect()
+/// Returns the other handlers that export the same interface. They come and go without a change of this handler.
+fn alternative_providers(import: &Import, own: &HandlerName) -> AnyView {
+    let live = live();
+    let (import, own) = (import.clone(), own.clone());
+    let text = Memo::new(move |_| {
+        live.handlers
+            .and_then(|all| describe_alternatives(&import, &own, all))
     });
-    (!names.is_empty()).then(|| {
-        let text = format!(
-            "{} also exports it; choose one under [interface] in cleave.toml",
-            format::list(&names)
-        );
-        view! { <span class="small soft">{text}</span> }.into_any()
+    (move || {
+        text.get()
+            .map(|text| view! { <span class="small soft">{text}</span> })
     })
+    .into_any()
+}
+
+fn describe_alternatives(import: &Import, own: &HandlerName, all: &[Handler]) -> Option<String> {
+    let could = all.iter().filter(|other| {
+        other.name != *own
+            && !other.stopped
+            && Some(&other.name) != import.served_by.as_ref()
+            && other
+                .exports
+                .iter()
+                .any(|export| export.interface.is_compatible_with(&import.interface))
+    });
+    let names = Vec::from_iter(could.map(|other| other.name.as_str()));
+    let verb = match names.len() {
+        0 => return None,
+        1 => "exports",
+        _ => "export",
+    };
+    Some(format!(
+        "{} also {verb} it; choose one under [interface] in cleave.toml",
+        format::list(&names)
+    ))
 }
