@@ -188,7 +188,8 @@ pub fn install_command(handlers_folder: &str, is_temporary: bool) -> String {
     format!("cp my-handler.wasm {folder}")
 }
 
-/// Returns the last cancelled deployment of each handler, unless that has begun to serve since. Events are newest first.
+/// Returns the last cancelled deployment of each handler, unless another file or a deletion has followed. Events are
+/// newest first.
 pub fn cancellations(events: &[LifecycleEvent]) -> Vec<LifecycleEvent> {
     let mut seen = BTreeSet::new();
     events
@@ -196,7 +197,11 @@ pub fn cancellations(events: &[LifecycleEvent]) -> Vec<LifecycleEvent> {
         .filter(|event| {
             matches!(
                 event.kind,
-                EventKind::DeploymentCancelled | EventKind::HandlerServes
+                EventKind::DeploymentCancelled
+                    | EventKind::HandlerServes
+                    | EventKind::HandlerRefused
+                    | EventKind::CanaryStarted
+                    | EventKind::HandlerGone
             )
         })
         .filter(|event| seen.insert(event.handler.clone()) && event.kind == EventKind::DeploymentCancelled)
@@ -339,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn cancellation_is_shown_until_its_handler_is_deployed() {
+    fn cancellation_is_shown_until_its_handler_is_deployed_or_deleted() {
         let event = |(number, handler, kind): (u64, &str, EventKind)| LifecycleEvent {
             number,
             unix_ms: 0,
@@ -359,6 +364,14 @@ mod tests {
         .map(event);
 
         assert_eq!(cancellations(&events), [events[2].clone()]);
+
+        for later in [
+            EventKind::HandlerRefused,
+            EventKind::CanaryStarted,
+            EventKind::HandlerGone,
+        ] {
+            assert!(cancellations(&[event((7, "email", later)), events[2].clone()]).is_empty());
+        }
     }
 
     #[test]

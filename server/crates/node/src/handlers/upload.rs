@@ -49,7 +49,7 @@ struct CancellationNotice<'a> {
 }
 
 impl CancellationNotice<'_> {
-    fn dismiss(mut self) {
+    fn dismiss(&mut self) {
         self.files = &[];
     }
 }
@@ -127,7 +127,7 @@ impl Handlers {
         folder: &Path,
         deployment: &Deployment,
     ) -> Result<Vec<Uploaded>, DeployError> {
-        let notice = CancellationNotice {
+        let mut notice = CancellationNotice {
             event_log: &self.event_log,
             files: &deployment.files,
         };
