@@ -293,6 +293,7 @@ impl HomeState for FakeHome {
             failed_requests_per_s: 0.0,
             recent_errors: Default::default(),
             refused_requests_per_s: 0.0,
+            event_log_changes: 0,
             spans: SpanCounts::default(),
             otlp: None,
             store_faults: self.store_faults.lock().clone(),

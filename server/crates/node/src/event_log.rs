@@ -26,6 +26,8 @@ pub(super) struct EventLog {
 #[derive(Debug, Default)]
 struct Entries {
     last_number: u64,
+    /// Number of times that a recorded event got another text.
+    edits: u64,
     /// Events, oldest first.
     entries: VecDeque<LifecycleEvent>,
 }
@@ -41,6 +43,12 @@ impl EventLog {
     /// Returns the time that an event would get now.
     pub(super) fn now_ms(&self) -> u64 {
         self.clock.now_ms()
+    }
+
+    /// Returns a number that grows whenever a page of events can have changed.
+    pub(super) fn changes(&self) -> u64 {
+        let log = self.entries.lock();
+        log.last_number + log.edits
     }
 
     /// Records an event of a node.
@@ -69,6 +77,7 @@ impl EventLog {
         if let Some(event) = log.entries.iter_mut().rfind(|event| event.number == number) {
             event.text = text;
         }
+        log.edits += 1;
     }
 
     /// Returns the number of the newest event afterwards.
@@ -151,6 +160,18 @@ mod tests {
         });
         assert_eq!((all.items.len(), &all.next), (ENTRIES_MAX, &None));
         assert_eq!(all.items.last().unwrap().number, 2);
+    }
+
+    #[test]
+    fn new_and_edited_events_count_as_changes() {
+        let log = EventLog::new(Clock::test(1_000));
+        assert_eq!(log.changes(), 0);
+
+        let number = log.record_experiment("load test".to_owned());
+        assert_eq!(log.changes(), 1);
+
+        log.end_experiment(number, "load test, stopped".to_owned());
+        assert_eq!(log.changes(), 2);
     }
 
     #[test]

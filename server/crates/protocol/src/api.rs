@@ -117,6 +117,9 @@ pub struct Status {
     /// The running experiment, whoever has started it. Of several load tests, it is the oldest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub experiment: Option<Box<experiments::Experiment>>,
+    /// Number of changes of `event-log` since the start. A client reads that list again when this number changes.
+    #[serde(default)]
+    pub event_log_changes: u64,
     /// Counters of spans and traces.
     pub spans: SpanCounts,
     /// State of OTLP, if it is enabled.

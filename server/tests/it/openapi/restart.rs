@@ -32,6 +32,7 @@ const MAY_DIFFER: &[(&str, &[&str])] = &[
     (
         "/status",
         &[
+            "/event_log_changes",
             "/requests",
             "/failed_requests_per_s",
             "/recent_errors",

@@ -1,19 +1,24 @@
 //! Entries of the event log: time, subject and event.
 
-use std::time::Duration;
-
 use cleave_protocol::api::event_log::{EventKind, LifecycleEvent};
 use leptos::prelude::*;
 
 use super::badges;
 use super::prose;
-use crate::app::live::FetchState;
+use crate::app::live::{FetchState, fetch_on_connect, follow, live};
 use crate::app::optional::OptionalSignal;
 use crate::app::shell;
 use crate::headlines;
 
-/// Time between two requests for events. Many of them change nothing that the event stream delivers.
-pub const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
+/// Fetches events when a view is shown, after each reconnect, and whenever the status says that the log has changed.
+pub fn fetch_on_change(fetch: impl Fn() + 'static) {
+    let status = live().status;
+    let changes = Memo::new(move |_| status.map(|status| status.event_log_changes));
+    fetch_on_connect(move || {
+        follow(changes);
+        fetch();
+    });
+}
 
 /// Displays the entries, newest first.
 pub fn entries(list: RwSignal<FetchState<Vec<LifecycleEvent>>>) -> AnyView {

@@ -8,16 +8,19 @@ mod dependencies;
 mod logs;
 mod parts;
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::event_log::LifecycleEvent;
 use cleave_protocol::api::handlers::{Handler, HandlerDetail, HandlerState, HandlerStats, NextStep};
+use cleave_protocol::api::problem::Problem;
 use cleave_protocol::api::traces::TraceQuery;
 use cleave_protocol::control::InstanceEnds;
 use cleave_protocol::limits::format_size;
 use cleave_protocol::{FolderGrant, HandlerName};
 use leptos::prelude::*;
+use leptos::task::spawn_local;
 
 use self::canary::Canaries;
 pub use self::control::start_button;
@@ -26,11 +29,14 @@ use crate::activity::Subject;
 use crate::app::components::activity::activity;
 use crate::app::components::{async_state, badges, event_log, next_steps, prose};
 use crate::app::files::files;
-use crate::app::live::{FetchState, fetch_into, fetch_items_into, follow, live};
+use crate::app::live::{FetchState, fetch_into, follow, live, store_result};
 use crate::app::optional::OptionalSignal;
-use crate::app::{shell, while_shown};
+use crate::app::{api, shell};
 use crate::route::Route;
 use crate::{deployment, format, headlines};
+
+/// Maximum number of events on the page.
+const EVENTS_MAX: usize = 20;
 
 /// The handler with its contract. It is fetched again for each version and placement.
 type Detail = RwSignal<FetchState<HandlerDetail>>;
@@ -161,7 +167,7 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
             {move || exported.get().map(|(exports, wit)| contract::card(&exports, interfaces.get(), wit))}
             <div class="stack">
                 {move || imported.get().map(|imports| dependencies::imports(&imports, &own))}
-                {history(detail, canary, name)}
+                {history(detail, name)}
                 {logs::card(name)}
             </div>
         </div>
@@ -170,24 +176,16 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
 }
 
 /// Returns the latest events of the handler.
-fn history(detail: Detail, shown: canary::Shown, name: &HandlerName) -> AnyView {
+fn history(detail: Detail, name: &HandlerName) -> AnyView {
     let entries: RwSignal<FetchState<Vec<LifecycleEvent>>> = RwSignal::new(FetchState::Loading);
-    // A part has the versions of its file.
+    // A part has the versions of its file, but stops and faults of its own.
     let file = detail.with_untracked(|detail| detail.ready()?.handler.part_of.clone());
-    let path = StoredValue::new(
-        endpoints::EVENT_LOG
-            .with("handler", file.as_ref().unwrap_or(name))
-            .with("limit", 20),
-    );
-    let read = move || fetch_items_into(entries, path.get_value());
-    // A new version adds an entry, and so does each step of a canary.
-    let step = Memo::new(move |_| shown.canary.map(|canary| (canary.state, canary.share)));
-    Effect::new(move |_| {
-        detail.track();
-        follow(step);
-        read();
-    });
-    while_shown::repeat(event_log::REFRESH_INTERVAL, read);
+    let subjects = StoredValue::new(Vec::from_iter(file.into_iter().chain([name.clone()])));
+    let read = move || {
+        let subjects = subjects.get_value();
+        spawn_local(async move { store_result(entries, fetch_events(&subjects).await) });
+    };
+    event_log::fetch_on_change(read);
     let empty = || {
         async_state::empty(
             "No events yet",
@@ -203,6 +201,21 @@ fn history(detail: Detail, shown: canary::Shown, name: &HandlerName) -> AnyView 
         </section>
     }
     .into_any()
+}
+
+/// Returns the latest events of some handlers, newest first.
+async fn fetch_events(subjects: &[HandlerName]) -> Result<Vec<LifecycleEvent>, Problem> {
+    let mut events = Vec::new();
+    for name in subjects {
+        let path = endpoints::EVENT_LOG
+            .with("handler", name)
+            .with("limit", EVENTS_MAX);
+        events.extend(api::fetch(&path).await?.items);
+    }
+
+    events.sort_by_key(|event| Reverse(event.number));
+    events.truncate(EVENTS_MAX);
+    Ok(events)
 }
 
 fn warnings_card(handler: &Handler) -> AnyView {

@@ -10,7 +10,7 @@ use crate::app::components::first_handler::first_handler;
 use crate::app::components::table::{Column, table};
 use crate::app::components::{async_state, badges, event_log, prose};
 use crate::app::files::files;
-use crate::app::live::{FetchState, Live, fetch_items_into, fetch_repeatedly, live};
+use crate::app::live::{FetchState, Live, fetch_items_into, live};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::shell;
 use crate::headlines::sentence;
@@ -72,7 +72,7 @@ pub fn page() -> AnyView {
 fn cancelled_deployments() -> AnyView {
     let events = RwSignal::new(FetchState::Loading);
     let read = move || fetch_items_into(events, endpoints::EVENT_LOG.with("limit", 200));
-    fetch_repeatedly(read, event_log::REFRESH_INTERVAL);
+    event_log::fetch_on_change(read);
 
     let cancelled = Memo::new(move |_| events.with(|events| deployment::cancellations(events.items())));
     let has_any = Memo::new(move |_| cancelled.with(|cancelled| !cancelled.is_empty()));

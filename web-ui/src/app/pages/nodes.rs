@@ -1,5 +1,5 @@
-//! Nodes page: the machines of a cluster, processes with their handlers, resource usage and certificates, and the events
-//! since startup.
+//! Nodes page: the machines of a cluster, processes with their handlers, resource usage and certificates, and the latest
+//! events.
 
 mod events;
 mod machines;

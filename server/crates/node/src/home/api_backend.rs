@@ -180,6 +180,7 @@ impl HomeState for Home {
             refused_requests_per_s: self.edges.refusal_rate(),
             requests: None,
             experiment: None,
+            event_log_changes: self.nodes.event_log.changes(),
             spans: self.stores.traces.counts(),
             otlp: self.otlp.status().map(Box::new),
             store_faults: self.stores.faults(),
