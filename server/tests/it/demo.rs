@@ -12,6 +12,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::{Handler, HandlerState};
 use cleave_protocol::api::traces::TraceDetail;
 use serde_json::Value;
@@ -156,6 +157,19 @@ fn find_trace(cleave: &Client, id: &str, nodes: usize) -> TraceDetail {
             Err(format!("{:?}", detail.summary))
         }
     })
+}
+
+/// Waits until the node has noticed the file of a handler, and all routes lead to it.
+#[track_caller]
+fn wait_until_placed(cleave: &Client, name: &str) {
+    wait_for(&format!("the place of `{name}`"), || {
+        let status = cleave.fetch(&endpoints::PLACEMENT);
+        let mut places = status.handlers.iter();
+        let is_placed = places.any(|(handler, place)| handler.as_str() == name && !place.nodes.is_empty());
+        (is_placed && status.settled)
+            .then_some(())
+            .ok_or_else(|| format!("{status:?}"))
+    });
 }
 
 /// Checks that the error is a single line that contains all these words.
@@ -314,6 +328,7 @@ fn demo_keeps_a_given_directory() {
         &deleted,
     )
     .unwrap();
+    wait_until_placed(&shop.cleave, "email");
     assert!(
         output.contains("Not updated, because you changed them: catalog."),
         "{output}"

@@ -34,11 +34,11 @@ fn pages_stay_true_when_actions_overlap() {
     });
 }
 
-/// Holds back the response to the next request whose URL ends with a text, until [`release`].
+/// Holds back the response to the next change whose URL ends with a text, until [`release`]. Polls of that URL pass.
 async fn hold(page: &mut Page, end: &str) {
     let script = format!(
         "delete window.release;
-        void (window.answer = (url, real) => !url.endsWith({}) ? null : real().then(async response => {{
+        void (window.answer = (url, real, method = 'GET') => method === 'GET' || !url.endsWith({}) ? null : real().then(async response => {{
             delete window.answer;
             const text = await response.text();
             await new Promise(release => window.release = release);
@@ -138,8 +138,8 @@ async fn keep_a_deleted_message_deleted(page: &mut Page, home: &Home) {
 async fn follow_the_placement_of_another_tab(page: &mut Page) {
     open(page, "/", ".map[data-stale='false']").await;
     page.evaluate(
-        "void (window.answer = url => {
-            if (!url.endsWith('/placement')) return null;
+        "void (window.answer = (url, real, method) => {
+            if (method !== 'PUT' || !url.endsWith('/placement')) return null;
             delete window.answer;
             const headers = { 'content-type': 'application/json' };
             return fetch(url, { method: 'PUT', headers, body: JSON.stringify({ mode: 'together' }) })

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::cleave;
 use super::gallery::Gallery;
 use super::resilience::run_off_thread;
+use super::true_state::wait_text;
 use crate::support::{Home, Req, card_form, messages, rejecting_consumer, send_request, wait_for};
 
 /// An address to which no e-mail can be sent.
@@ -177,16 +178,16 @@ pub(super) async fn purge_while_ticked(page: &mut Page, home: &Home) {
         let _: Value = run_off_thread(|| home.api.send(send_request("orders", &message))).expect();
     };
 
-    page.click(TICK).await;
+    // Until the page has the result of its last deletion, it can list a deleted message, and would clear a tick.
+    wait_text(page, ".queue-messages [data-notice]", "deleted.").await;
+    let ticked = run_off_thread(|| messages(home, "orders", "ready"))[0].id;
+    page.click(&format!("tr[data-message='{ticked}'] input[type='checkbox']"))
+        .await;
     page.wait_for("[data-action='delete-selected']").await;
     page.click("[data-action='purge']").await;
     page.wait_for("[data-action='purge-really']").await;
     // It is spared, so the counters do not show that the ticked one is gone.
     send();
-    let ticked = page
-        .attributes("tr[data-message]", "data-message")
-        .await
-        .remove(0);
     page.click("[data-action='purge-really']").await;
     let is_gone =
         format!("!document.querySelector(\"tr[data-message='{ticked}'], [data-action='delete-selected']\")");

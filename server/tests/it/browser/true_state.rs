@@ -13,7 +13,7 @@ use crate::support::{Home, cleave, messages};
 /// `window.answer` can replace the responses of the API. `tick()` runs all timers that repeat, so no test waits for one.
 pub(super) const CONTROL: &str = "(() => {
     const fetchReal = window.fetch;
-    window.fetch = (url, init) => window.answer?.(String(url), () => fetchReal(url, init)) ?? fetchReal(url, init);
+    window.fetch = (url, init) => window.answer?.(String(url), () => fetchReal(url, init), init?.method) ?? fetchReal(url, init);
     window.problem = (status, code) => Promise.resolve(
         Response.json({ type: 'about:blank', title: 'Failed', status, code, detail: 'it has failed' }, { status }));
 
