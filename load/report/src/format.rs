@@ -49,16 +49,16 @@ pub fn scenario(name: &str, file: Option<&str>) -> String {
     }
 }
 
+/// Largest part of 1 that is only an error of floating-point arithmetic.
+const ARITHMETIC_ERROR: f64 = 1e-9;
+
 /// Rounds the upper end of a figure up to so many significant digits, so that it stays an upper end.
 pub fn round_up(value: f64, digits: i32) -> f64 {
-    /// Share of the last digit that is an error of floating-point arithmetic.
-    const ERROR_MAX: f64 = 1e-9;
-
     if !value.is_normal() {
         return value;
     }
     let step = 10_f64.powi(value.abs().log10().floor() as i32 + 1 - digits);
-    (value / step - ERROR_MAX).ceil() * step
+    (value / step - ARITHMETIC_ERROR).ceil() * step
 }
 
 /// Formats a time of which only the upper end is known: `<150 µs`.
@@ -127,17 +127,20 @@ pub fn parse_percent(text: &str) -> Option<f64> {
 pub fn percent(share: f64) -> String {
     match share * 100.0 {
         0.0 => "0 %".to_owned(),
+        percent if percent > 0.0 && percent < 0.005 => "<0.01 %".to_owned(),
+        percent if percent >= 99.95 && share < 1.0 - ARITHMETIC_ERROR => ">99.9 %".to_owned(),
         percent if percent < 0.995 => format!("{percent:.2} %"),
         percent => format!("{percent:.1} %"),
     }
 }
 
-/// Formats the size of a share in whole percent: `47 %`, `<1 %`.
+/// Formats the size of a share in whole percent: `47 %`, `<1 %`, `>99 %`. Only nothing is 0 %, and only all is 100 %.
 pub fn whole_percent(share: f64) -> String {
-    if share > 0.0 && share < 0.005 {
-        "<1 %".to_owned()
-    } else {
-        format!("{:.0} %", share.abs() * 100.0)
+    let share = share.abs();
+    match format!("{:.0} %", share * 100.0) {
+        text if text == "0 %" && share > ARITHMETIC_ERROR => "<1 %".to_owned(),
+        text if text == "100 %" && share < 1.0 - ARITHMETIC_ERROR => ">99 %".to_owned(),
+        text => text,
     }
 }
 
@@ -187,7 +190,19 @@ mod tests {
     }
 
     #[test]
+    fn only_nothing_and_all_are_0_and_100_percent() {
+        assert_eq!(
+            [0.0, 0.0001, 0.005, 0.994, 0.995, 0.9999, 0.7 + 0.2 + 0.1, 1.5].map(whole_percent),
+            ["0 %", "<1 %", "<1 %", "99 %", ">99 %", ">99 %", "100 %", "150 %"]
+        );
+    }
+
+    #[test]
     fn shares_are_percentages() {
         assert_eq!([0.0, 0.0004, 0.123].map(percent), ["0 %", "0.04 %", "12.3 %"]);
+        assert_eq!(
+            [0.00001, 0.9999, 1.0].map(percent),
+            ["<0.01 %", ">99.9 %", "100.0 %"]
+        );
     }
 }

@@ -192,7 +192,10 @@ impl Run<'_> {
                 return Ok(obstacle);
             }
             outcome = judgement::judge(busy, names, &blocks);
-            if !matches!(outcome, BusyOutcome::Undecided | BusyOutcome::TooFewCores) {
+            if matches!(
+                outcome,
+                BusyOutcome::Protected | BusyOutcome::Harmed | BusyOutcome::Same
+            ) {
                 break;
             }
         }

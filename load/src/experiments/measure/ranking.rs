@@ -117,7 +117,15 @@ pub(super) async fn size_again(
         Vec::from_iter(modules) == ranked.modules,
         "the handlers have changed since this ranking; rank the cuts again"
     );
-    Driver::of_experiment(options, lease).await?.set_up().await?;
+
+    // A report names one machine for all its figures.
+    let driver = Driver::of_experiment(options, lease).await?;
+    ensure!(
+        (&driver.machine.model, driver.machine.cores) == (&ranked.machine.model, ranked.machine.cores),
+        "this ranking was measured on another machine; rank the cuts again"
+    );
+    driver.set_up().await?;
+    drop(driver);
 
     let mut report = ranked.clone();
     report.run = None;

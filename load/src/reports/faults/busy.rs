@@ -81,6 +81,11 @@ pub struct BusySide {
 }
 
 impl Busy {
+    /// Returns true if the split leaves one core for the other operations, the home node and the load generator.
+    pub(crate) fn shares_one_core(&self) -> bool {
+        self.cores == self.own_cores + 1
+    }
+
     /// Returns `while ad is busy`.
     fn condition(&self) -> String {
         format!("while {} is busy", self.subject())
@@ -199,12 +204,19 @@ impl Busy {
         let figures = match self.outcome {
             BusyOutcome::Protected => format!("falls from {before} to {after} in {}", split.name),
             BusyOutcome::Harmed => format!("rises from {before} to {after} in {}", split.name),
-            BusyOutcome::Same if self.cores == self.own_cores + 1 => format!(
+            BusyOutcome::Same if self.shares_one_core() => format!(
                 "differs by less than users notice: {both}. More than {} cores may change that",
                 self.cores
             ),
             BusyOutcome::Same => format!("differs by less than users notice: {both}"),
-            BusyOutcome::NotProtected => format!("gains nothing that users notice: {both}"),
+            BusyOutcome::NotProtected => {
+                let cores = if self.shares_one_core() {
+                    format!(" on {} cores", self.cores)
+                } else {
+                    String::new()
+                };
+                format!("gains nothing that users notice: {both}. Whether it rises is open{cores}")
+            }
             _ => format!("varies too much between the rounds for an answer: {both}"),
         };
         format!("{start}, the others' p95 {figures}.")

@@ -118,10 +118,9 @@ impl FaultReport {
         let gains = clauses([("more requests succeed", more), ("the others are faster", faster)]);
         let losses = clauses([(fewer_text, fewer), ("the others are slower", slower)]);
         let same = same.map(|when| format!("nothing {when}"));
-        let equal = equal
-            .or(no_faster)
-            .map(|when| format!("no noticeable gain in this run {when}"));
-        match (gains, losses, same.or(equal)) {
+        let equal = equal.map(|when| format!("no noticeable gain in this run {when}"));
+        let no_faster = no_faster.map(|when| format!("no noticeable gain {when}, and perhaps a loss"));
+        match (gains, losses, same.or(no_faster).or(equal)) {
             (Some(gains), None, _) => gains,
             (Some(gains), Some(losses), _) => format!("{gains}, but {losses}"),
             (None, Some(losses), _) => format!("nothing; {losses}"),
@@ -342,12 +341,11 @@ impl Impact {
     }
 }
 
-/// Formats a share without decimals, which a few hundred requests cannot support. Only all requests are 100 %.
+/// Formats a share without decimals, which a few hundred requests cannot support.
 fn percent(share: Option<f64>) -> String {
     match share {
         None => "not known".to_owned(),
-        Some(share) if share >= 1.0 => "100 %".to_owned(),
-        Some(share) => format!("{:.0} %", 100.0 * share.min(0.99)),
+        Some(share) => format::whole_percent(share.min(1.0)),
     }
 }
 
@@ -450,6 +448,9 @@ mod tests {
             report.verdict(),
             "What apart brings: no noticeable gain in this run while ad is busy."
         );
+
+        report.busy[0].outcome = BusyOutcome::NotProtected;
+        assert!(report.verdict().ends_with("is busy, and perhaps a loss."));
     }
 
     #[test]

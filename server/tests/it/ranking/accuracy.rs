@@ -6,7 +6,7 @@ use cleave_os::process_cpu_seconds;
 use cleave_protocol::api::endpoints;
 use serde_json::{Value, json};
 
-use super::application::{Application, Effort, SCENARIO_FILE};
+use super::application::{Application, Effort, SCENARIO_FILE, Step};
 use super::known_cuts::{COHESIVE, DECOY, KnownCut, PAIR, RARE_AND_HEAVY, SHARED_TABLE};
 use super::{cut, items, number, run};
 use crate::support::Home;
@@ -18,6 +18,8 @@ const CPU_TIME_ERROR_MAX: f64 = 0.15;
 const CORES_ERROR_MAX: f64 = 0.25;
 /// Largest error of a share of the requests.
 const SHARE_ERROR_MAX: f64 = 0.05;
+/// The time that users never notice, as the manual names it.
+const UNNOTICED_NS: f64 = 10e6;
 
 #[track_caller]
 fn assert_within(what: &str, measured: f64, truth: f64, error_max: f64) {
@@ -91,17 +93,29 @@ fn check_cpu_times(application: &Application, report: &Value, without_work: &Val
     }
 }
 
-/// The monolith keeps a thread free of long calls, so a split need not help. But it must not harm, and the answer must not
-/// stay open. Only a machine that has no cores for the load generator and the home node may be unable to tell.
-fn check_busy(busy: &Value) {
+/// The other operations never need `reports`, and the split leaves them more than they use. So it does not harm them. It
+/// need not help either, because the monolith keeps a thread free of long calls. Only a machine that has no cores for the
+/// load generator and the home node may leave a question open.
+fn check_busy(application: &Application, busy: &Value) {
+    eprintln!("busy: {busy}");
     assert_eq!(busy["handlers"], json!(["reports"]), "{busy:#}");
+
+    let needs_reports = |step: &Step| matches!(step, Step::Call("reports", _));
+    for operation in application.operations {
+        let is_heavy = operation.steps.iter().any(needs_reports);
+        let list = if is_heavy { "busy_operations" } else { "other_operations" };
+        assert!(items(&busy[list]).contains(&json!(operation.name)), "{busy:#}");
+    }
+
     let has_spare_cores = number(&busy["cores"]) - number(&busy["own_cores"]) > 1.0;
+    let p95_ns = |side: usize| number(&busy["sides"][side]["p95_ns"]);
     let is_right = match busy["outcome"].as_str() {
-        Some("protected" | "same") => true,
+        Some("protected") => p95_ns(1) < p95_ns(0) && number(&busy["difference_ns"][1]) < 0.0,
+        Some("same") => (p95_ns(1) - p95_ns(0)).abs() <= UNNOTICED_NS.max(p95_ns(0).max(p95_ns(1)) / 2.0),
+        Some("not-protected") => !has_spare_cores && p95_ns(0) <= UNNOTICED_NS,
         Some("too-few-cores") => !has_spare_cores,
         _ => false,
     };
-    eprintln!("busy: {busy}");
     assert!(is_right, "{busy:#}");
 }
 
@@ -142,7 +156,7 @@ fn busy_handler_has_an_answer_and_needs_its_calculated_cores_in_a_real_run() {
     let (home, folder) = application.start();
     let report = rank(&home, folder.path());
 
-    check_busy(&report["resilience"]["busy"][0]);
+    check_busy(application, &report["resilience"]["busy"][0]);
 
     let calculated = |names: &[&str]| -> f64 {
         let services = items(&report["sizes"]["services"]).iter();

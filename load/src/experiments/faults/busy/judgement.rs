@@ -83,23 +83,32 @@ pub(super) fn judge(busy: &mut Busy, names: [&str; 2], blocks: &[Vec<Block>; 2])
 
     // The p95 of a few operations is never known to within a few percent. It is enough to exclude what users notice.
     let limit_ns = unnoticed_ns(difference.base.min(difference.other));
-    let is_unnoticed = interval.is_some_and(|(low, high)| high.max(-low) <= limit_ns)
-        && base.p95_ns.abs_diff(split.p95_ns) as f64 <= limit_ns;
-    // A split can save at most the time that the monolith takes, however much the rounds vary.
-    let saves_little = base.p95_ns as f64 <= limit_ns
-        || (interval.is_some_and(|(low, _)| -low <= limit_ns)
-            && base.p95_ns.saturating_sub(split.p95_ns) as f64 <= limit_ns);
-    let shares_one_core = busy.cores == busy.own_cores + 1;
+    let is_unnoticed = |bound_ns: Option<f64>, of_totals_ns: u64| {
+        bound_ns.is_some_and(|bound_ns| bound_ns <= limit_ns) && of_totals_ns as f64 <= limit_ns
+    };
+    let adds_little = is_unnoticed(
+        interval.map(|(_, high)| high),
+        split.p95_ns.saturating_sub(base.p95_ns),
+    );
+    let saves_little = is_unnoticed(
+        interval.map(|(low, _)| -low),
+        base.p95_ns.saturating_sub(split.p95_ns),
+    );
+    // A split can save at most the time that the monolith takes, however few cores it has.
+    let has_nothing_to_save = base.p95_ns as f64 <= unnoticed_ns(0.0);
+    let lacks_cores = outcome == BusyOutcome::TooFewCores || busy.shares_one_core();
 
     busy.rounds = blocks[0].len();
     busy.difference_ns = interval;
     busy.sides = vec![base, split];
     match outcome {
         BusyOutcome::Protected | BusyOutcome::Harmed => outcome,
-        _ if is_unnoticed => BusyOutcome::Same,
+        _ if adds_little && (saves_little || has_nothing_to_save) => BusyOutcome::Same,
+        _ if has_nothing_to_save => BusyOutcome::NotProtected,
+        // The lack of cores slows the split down, so it can hide a gain as well as fake a loss.
+        _ if lacks_cores => BusyOutcome::TooFewCores,
         _ if saves_little => BusyOutcome::NotProtected,
-        _ if shares_one_core => BusyOutcome::TooFewCores,
-        _ => outcome,
+        _ => BusyOutcome::Undecided,
     }
 }
 
@@ -239,6 +248,35 @@ mod tests {
 
         assert_eq!(judged([7, 8, 7, 6, 8, 7]), BusyOutcome::NotProtected);
         assert_eq!(judged([30, 31, 29, 30, 32, 30]), BusyOutcome::Undecided);
+    }
+
+    #[test]
+    fn shared_core_hides_a_gain_unless_the_monolith_has_nothing_to_save() {
+        let judged = |cores: u32, rounds_ms: [[u64; 6]; 2]| {
+            let block = |ms: u64| Block {
+                others_ns: vec![ms * MS; 20],
+                ..side([1; 6], 1).remove(0)
+            };
+            let blocks: [Vec<Block>; 2] = rounds_ms.map(|rounds| rounds.map(block).into());
+            let mut busy = Busy {
+                cores,
+                own_cores: cores / 2,
+                ..Busy::default()
+            };
+            busy.outcome = judge(&mut busy, ["a", "b"], &blocks);
+            busy
+        };
+
+        let fast = [[7, 8, 7, 6, 8, 7], [9, 10, 70, 9, 55, 10]];
+        let slow = [[100; 6], [95, 105, 120, 130, 145, 170]];
+        assert_eq!(judged(2, slow).outcome, BusyOutcome::TooFewCores);
+        for (busy, end) in [
+            (judged(2, fast), "is open on 2 cores."),
+            (judged(8, slow), "is open."),
+        ] {
+            assert_eq!(busy.outcome, BusyOutcome::NotProtected);
+            assert!(busy.sentence().ends_with(end), "{}", busy.sentence());
+        }
     }
 
     #[test]

@@ -72,6 +72,9 @@ pub(super) fn title(request: &LoadTestRequest, kind: LoadKind) -> String {
     let label = kind.label();
     let sides = Vec::from_iter(request.compare.iter().map(|side| &side.name));
     match request.repeat {
+        Some(run) if request.more_options.contains_key("size-for") => {
+            format!("size for the ranking of run {run}")
+        }
         Some(run) => format!("repetition of run {run} ({label})"),
         None if !sides.is_empty() => format!("{label} of {}", list(&sides)),
         None if kind == LoadKind::Comparison => {

@@ -35,7 +35,13 @@ fn repetition_takes_a_rate_for_the_size() {
         repeat: Some(7),
         ..LoadTestRequest::default()
     };
-    let Ok(Task::Repetition(repetition)) = task(&request.with_sizes_for(Some(500.0)), None, None) else {
+    let request = request.with_sizes_for(Some(500.0));
+    assert_eq!(
+        super::progress::title(&request, cleave_protocol::api::load_tests::LoadKind::Ranking),
+        "size for the ranking of run 7"
+    );
+
+    let Ok(Task::Repetition(repetition)) = task(&request, None, None) else {
         panic!("no repetition");
     };
     assert_eq!(repetition.size_for_per_s, Some(500.0));

@@ -254,7 +254,7 @@ fn benefits_follow(test: CurrentTest) -> AnyView {
     view! {
         <section class="card" aria-label="Current load test" data-benefits="">
             <div class="card-head"><h2>"What the split brings follows"</h2>{progress::stop_button("#main")}</div>
-            <p class="small">"The costs below are complete. Handlers of the compared sides are now killed, slowed down and kept busy. Other requests do not reach them. A deployment ends this part."</p>
+            <p class="small">"The costs below are complete. Handlers of the compared sides now get faults, which other requests do not meet. A deployment ends this part."</p>
             {progress::phase(test)}
         </section>
     }
