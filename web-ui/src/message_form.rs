@@ -192,6 +192,7 @@ pub(crate) mod tests {
             caller: HandlerName::parse("shop").unwrap(),
             headers: Vec::new(),
             body,
+            refusals: None,
             attempts: Vec::new(),
         }
     }

@@ -26,6 +26,7 @@ pub struct Obstacle {
 
 const NO_CONSUMER: &str = "no consumer";
 const HANDLER_STOPPED: &str = "handler stopped";
+const FAILING: &str = "failing";
 const FULL: &str = "full";
 
 impl Obstacle {
@@ -67,7 +68,7 @@ fn obstacle(queue: &Queue) -> Option<Obstacle> {
             .trim_end_matches('.');
         (NO_CONSUMER, format!("Its messages are not processed: {problem}."))
     } else if let Some(failing) = queue.failing() {
-        ("failing", format!("Messages wait, because {failing}."))
+        (FAILING, format!("Messages wait, because {failing}."))
     } else if is_full(queue) {
         (
             FULL,
@@ -175,7 +176,7 @@ pub fn replay_question(
         );
         Some((text, ReplayRequest::SkipBefore(offset.min(topic.last_offset + 1))))
     };
-    let repeats = format!("The queue also receives messages of `{name}` that it has already processed.");
+    let repeats = format!("The queue also receives messages of `{name}` that it may have processed already.");
 
     match chosen {
         ReplayRequest::Latest => {

@@ -90,6 +90,10 @@ fn refuse_message(home: &Home, name: &str, fault: &str) -> usize {
     assert_eq!((queue.failures_in_row, queue.kept_done), (0, done.len() as u64));
     let last = done.last().expect("a message is done");
     assert_eq!(last.outcome, Some(Outcome::Succeeded));
+    let detail = home.api.fetch(&endpoints::MESSAGE.at(name).at(last.id));
+    let refusals = detail.refusals.expect("the message has its refused attempts");
+    assert!(refusals.attempts >= 3, "{refusals:?}");
+    assert_eq!(refusals.last.outcome, Outcome::Refused);
 
     // Spans are stored in order, so those of the refusals are there before those of the success.
     let processed = last.attempt_trace.expect("all traces are sampled").trace_id;

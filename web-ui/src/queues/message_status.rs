@@ -2,7 +2,8 @@
 
 use cleave_protocol::api::queues::MessageState;
 
-use super::Obstacle;
+use super::{FAILING, Obstacle};
+use crate::format;
 
 /// What has become of a message, in words.
 #[derive(Debug, PartialEq, Eq)]
@@ -16,12 +17,14 @@ pub struct MessageStatus {
 impl MessageStatus {
     /// Describes a message that exists. `due` is its formatted time, and `obstacle` that of its queue.
     pub fn new(state: MessageState, due: &str, obstacle: Option<&Obstacle>) -> Self {
+        let next = format!("The next attempt is possible from {due} on.");
         let (class, text) = match (state, obstacle.filter(|obstacle| obstacle.holds_messages())) {
+            // A failing queue goes on trying.
+            (MessageState::Ready, Some(obstacle)) if obstacle.label == FAILING => {
+                ("state warn", format!("{} {next}", obstacle.text))
+            }
             (MessageState::Ready, Some(obstacle)) => ("state warn", obstacle.text.clone()),
-            (MessageState::Ready, None) => (
-                "state soft",
-                format!("The next attempt is possible from {due} on."),
-            ),
+            (MessageState::Ready, None) => ("state soft", next),
             (MessageState::Leased, _) => (
                 "state ok",
                 format!("The lease ends at {due}, unless it is extended."),
@@ -49,6 +52,12 @@ impl MessageStatus {
     }
 }
 
+/// Describes the attempts in which nothing ran. There can have been more than the node remembers.
+pub fn refusals_text(attempts: u64) -> String {
+    let attempts = format::plural(attempts, "attempt", "attempts");
+    format!("Nothing ran in at least {attempts}. Such attempts use no try.")
+}
+
 fn label(state: MessageState) -> &'static str {
     match state {
         MessageState::Ready => "waiting",
@@ -70,6 +79,10 @@ mod tests {
             MessageStatus::new(MessageState::Ready, "12:00", Some(&Obstacle { label, text })).text
         };
         assert_eq!(text(HANDLER_STOPPED), "Reason.");
+        assert_eq!(
+            text(FAILING),
+            "Reason. The next attempt is possible from 12:00 on."
+        );
         assert_eq!(text(FULL), "The next attempt is possible from 12:00 on.");
     }
 

@@ -23,6 +23,7 @@ mod import;
 mod leased_pauses;
 mod left_behind;
 mod listing;
+mod missing_callees;
 mod moves;
 mod outbox;
 mod propagation;
@@ -52,6 +53,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
+use cleave_protocol::api::queues::Refusals;
 use cleave_protocol::{HandlerName, QueueName, TraceContext};
 use cleave_queue_engines::postgres::home::HomeLease;
 use cleave_queue_engines::{
@@ -73,6 +75,7 @@ pub use engine_address::EngineAddress;
 pub use engines::OpenError;
 pub use import::{has_data, import_state};
 pub use listing::{HandlerProblem, QueueListing};
+pub use missing_callees::MissingCallees;
 pub use moves::{Action, MoveError, StoredMove, mark_restored, stored_moves};
 pub use propagation::BAGGAGE_HEADER;
 pub use receiver::Receiver;
@@ -120,6 +123,7 @@ struct Shared {
     stats: Mutex<FxHashMap<QueueName, QueueStats>>,
     /// Queues whose handler cannot process messages, with the reason.
     handler_problems: watch::Sender<Arc<BTreeMap<QueueName, HandlerProblem>>>,
+    missing_callees: ArcSwap<MissingCallees>,
     stopped_handlers: ArcSwap<BTreeSet<HandlerName>>,
     /// Functions with which handlers receive messages. It does not contain [`Receiver::Consumer`].
     receivers: ArcSwap<BTreeMap<HandlerName, Receiver>>,
@@ -196,6 +200,7 @@ impl Queues {
             clock,
             stats: Mutex::default(),
             handler_problems: watch::Sender::new(Arc::default()),
+            missing_callees: ArcSwap::default(),
             stopped_handlers: ArcSwap::default(),
             receivers: ArcSwap::default(),
             edge_queues: ArcSwap::default(),
@@ -309,6 +314,11 @@ impl Queues {
         stats.get(queue).map(|stats| stats.totals).unwrap_or_default()
     }
 
+    /// Returns the attempts of a message since the start in which nothing ran.
+    pub fn refusals(&self, queue: &QueueName, id: MessageId) -> Option<Refusals> {
+        self.shared.stats.lock().get(queue)?.refusals.get(&id).cloned()
+    }
+
     /// Returns the servers that cannot store messages at the moment, with the reason. The database with the state of the
     /// handlers is missing, because that reports its faults.
     pub fn server_problems(&self) -> Vec<(String, String)> {
@@ -357,11 +367,13 @@ impl Queues {
 
     /// Returns true if it is known that no handler would process the messages of a queue.
     fn is_blocked(&self, queue: &QueueName) -> bool {
-        let is_hindered = |problem: HandlerProblem| {
-            let watched = self.connected(queue).watched(queue);
-            watched.is_some_and(|watched| problem.applies_to(&watched))
+        let has_plain_messages = || {
+            self.connected(queue)
+                .watched(queue)
+                .is_some_and(|watched| !watched.calls)
         };
-        self.stopped_handler(queue).is_some() || self.handler_problem(queue).is_some_and(is_hindered)
+        self.stopped_handler(queue).is_some()
+            || (self.handler_problem(queue).is_some() && has_plain_messages())
     }
 
     /// Finishes accepted operations and closes all connections. Call this before draining the tasks.

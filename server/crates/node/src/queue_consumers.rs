@@ -1,11 +1,11 @@
 //! Finds out how handlers receive the messages of queues, and which ones cannot.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use cleave_broker::queue::{EdgeSettings, HandlerProblem, Receiver};
+use cleave_broker::queue::{HandlerProblem, MissingCallees, Receiver};
 use cleave_config::Config;
 use cleave_protocol::builtin::program::is_async_run;
-use cleave_protocol::{HandlerName, QueueName};
+use cleave_protocol::{HandlerName, InterfaceName, QueueName};
 use cleave_runtime::message_consumer::{consumer_interface, consumer_problem};
 
 use super::handlers::{Handlers, Version};
@@ -46,24 +46,25 @@ pub(super) fn handler_problems(config: &Config, handlers: &Handlers) -> BTreeMap
     problems.collect()
 }
 
-/// Returns the queues of edges whose callee was deleted, and has no successor.
-pub(super) fn deleted_callees(
-    edges: &[EdgeSettings],
-    handlers: &Handlers,
-) -> BTreeMap<QueueName, HandlerProblem> {
-    let installed = handlers.names();
-    let problems = edges
-        .iter()
-        .filter(|edge| edge.callee.is_none())
-        .filter_map(|edge| {
-            let last = handlers.last_provider(&edge.caller, &edge.interface);
-            let deleted = last.filter(|name| !name.is_external() && !installed.contains(name))?;
-            Some((
-                edge.queue.clone(),
-                HandlerProblem::NoCallee(consumer_problem(&deleted, None)?),
-            ))
-        });
-    problems.collect()
+/// Returns the callees that stored calls wait for. `former` has the names of all handlers that were ever installed.
+pub(super) fn missing_callees(mut former: BTreeSet<HandlerName>, handlers: &Handlers) -> MissingCallees {
+    former.retain(|name| !handlers.contains(name.as_str()));
+
+    let resolution = handlers.resolution();
+    let imports = resolution.missing.iter().map(|(caller, missing)| {
+        // An import is also missing if its provider lacks only some functions.
+        let has_no_provider = |interface: &InterfaceName| {
+            !resolution
+                .served_by
+                .contains_key(&(caller.clone(), interface.clone()))
+        };
+        let interfaces = missing.iter().map(|missing| missing.interface.clone());
+        (caller.clone(), interfaces.filter(has_no_provider).collect())
+    });
+    MissingCallees {
+        handlers: former,
+        imports: imports.collect(),
+    }
 }
 
 /// Returns the functions with which handlers receive messages, unless it is that of `cleave:queue/consumer`.

@@ -188,6 +188,10 @@ fn message(detail: &MessageDetail) -> String {
         ("order key", message.order_key.clone()),
         ("trace", trace(&message.trace)),
         ("last attempt", trace(&message.attempt_trace)),
+        (
+            "last refusal",
+            detail.refusals.as_ref().map(|refusals| refusals.last.text()),
+        ),
     ] {
         if let Some(value) = value {
             text.push_str(&format!("{name:<12}  {}\n", escape(&value)));
@@ -260,6 +264,7 @@ mod tests {
             caller: HandlerName::cli(),
             headers: vec![("x\u{1b}".into(), "1\r".into())],
             body: Some(Body::Text("one\ntwo".into())),
+            refusals: None,
             attempts: vec![Attempt {
                 ended_unix_ms: 1_000,
                 error: LastError {

@@ -55,6 +55,7 @@ pub fn page(name: QueueName, id: i64) -> AnyView {
     let changes = counters(queue);
     // The arguments of a call can be decoded only while its handler is deployed.
     let consumer_problem = Memo::new(move |_| queue.and_then(|queue| queue.consumer_problem.clone()));
+    let refusals = Memo::new(move |_| queue.map(|queue| queue.refused_attempts + queue.stopped_attempts));
     let page = MessagePage {
         name: StoredValue::new(name.clone()),
         id,
@@ -67,6 +68,7 @@ pub fn page(name: QueueName, id: i64) -> AnyView {
     Effect::new(move |_| {
         follow(changes);
         follow(consumer_problem);
+        follow(refusals);
         live.reconnects.track();
         page.fetch();
     });

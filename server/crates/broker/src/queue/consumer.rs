@@ -3,7 +3,8 @@
 //! Messages of queued edges are calls. Plain messages go to the handler of their queue. A queue without one is reported
 //! in the log.
 //!
-//! Nothing is leased for a handler that is known to be stopped or deleted.
+//! Nothing is leased for a handler that is known to be stopped. A call whose callee is missing is released without an
+//! attempt.
 //!
 //! If a handler is unavailable, the queue pauses, longer each time, until an attempt runs or
 //! [`Consumers::routes_changed`] is called. It also pauses when the node is lost during an attempt, so that only one
@@ -25,7 +26,7 @@ use cleave_call::telemetry::Recorder;
 use cleave_common::backoff::Backoff;
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::{FunctionPath, HandlerName, QueueName};
-use cleave_queue_engines::{Error, WatchedQueues};
+use cleave_queue_engines::{Error, Settlement, WatchedQueues};
 use futures_util::future::{BoxFuture, select_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -204,6 +205,18 @@ pub(super) async fn lease_unless_stopped(
     }
 }
 
+/// Gives a message back without an attempt.
+async fn release(context: &AttemptContext, message: &LeasedMessage) {
+    let AttemptContext { queues, queue, .. } = context;
+    let released = Settlement::Released(Duration::ZERO);
+    if let Err(error) = queues
+        .settle(queue, message, None, released, Duration::ZERO)
+        .await
+    {
+        tracing::warn!(queue.name = %queue, message.id = message.id, %error, "releasing a message failed");
+    }
+}
+
 /// Logs the reason why a queue is not processed, unless it was the last one that was logged.
 fn report_problem(queue: &QueueName, problem: &str, reported: &mut HashMap<QueueName, String>) {
     if reported.get(queue).is_none_or(|last| last != problem) {
@@ -377,6 +390,12 @@ impl QueueConsumer {
             let (ended, call) = oneshot::channel();
             self.calls.push(call);
             self.attempts.push(tasks.spawn("queue-attempt", async move {
+                if context.queues.hold_for_callee(&context.queue, &message) {
+                    let _ = ended.send(HandlerAvailability::Unavailable);
+                    release(&context, &message).await;
+                    return;
+                }
+
                 let mut attempt = Attempt::run(context, message).await;
                 let _ = ended.send(attempt.availability());
                 attempt.settle().await;

@@ -52,15 +52,6 @@ pub enum HandlerProblem {
     Loading(String),
     /// The handler is deployed only on request. Its queues are not listed until then.
     NotRequested,
-    /// The callee of a queued edge is gone, and no other handler provides its interface.
-    NoCallee(String),
-}
-
-impl HandlerProblem {
-    /// Returns true if it concerns the kind of messages that a queue has. Calls do not go to the handler of their queue.
-    pub(super) fn applies_to(&self, queue: &WatchedQueue) -> bool {
-        queue.calls == matches!(self, Self::NoCallee(_))
-    }
 }
 
 /// State of one engine with all its queues.
@@ -410,6 +401,7 @@ impl Queues {
         let failures_in_row = counts.failures_in_row(status.oldest_sent_ms);
         let consumer_problem = watched
             .and_then(|watched| self.consumer_problem(name, watched))
+            .or_else(|| status.oldest_sent_ms.and_then(|_| self.callee_problem(name)))
             .or_else(|| {
                 let is_unsolved = counts.failures.in_row > 0 && status.oldest_sent_ms.is_some();
                 missing_handler(counts.failures.last.as_ref().filter(|_| is_unsolved)?)
@@ -473,19 +465,17 @@ impl Queues {
                 "`{handler}` is stopped; run `cleave handler start {handler}`"
             ));
         }
-        if !watched.calls && settings.handler(queue).is_none() {
+        if watched.calls {
+            return None;
+        }
+        if settings.handler(queue).is_none() {
             return Some(format!(
                 "it has no handler; write `handler = \"NAME\"` under [{}] in cleave.toml and restart Cleave",
                 section("queue", queue.as_str())
             ));
         }
-        match self
-            .handler_problem(queue)
-            .filter(|problem| problem.applies_to(watched))?
-        {
-            HandlerProblem::Fault(reason)
-            | HandlerProblem::Loading(reason)
-            | HandlerProblem::NoCallee(reason) => Some(reason),
+        match self.handler_problem(queue)? {
+            HandlerProblem::Fault(reason) | HandlerProblem::Loading(reason) => Some(reason),
             HandlerProblem::NotRequested => Some("its handler is not deployed".to_owned()),
         }
     }

@@ -6,9 +6,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use cleave_protocol::Outcome;
-use cleave_protocol::api::queues::{DeliveryFailure, QueueMinute};
+use cleave_protocol::api::queues::{DeliveryFailure, QueueMinute, Refusals};
 use cleave_queue_engines::{MessageId, Settled};
 use hdrhistogram::Histogram;
+
+use super::missing_callees::Callee;
 
 /// Length of the window over which rates are computed.
 const WINDOW_SECONDS: usize = 10;
@@ -19,6 +21,8 @@ const MINUTES_MAX: i64 = 60;
 const DURATION_MIN_MS: u64 = 1;
 /// Number of failures in a row from which a queue is failing, although it has finished a message within the window.
 const FAILURES_IN_ROW_MIN: u64 = 10;
+/// Number of messages whose refused attempts are remembered.
+const REFUSED_MESSAGES_MAX: usize = 1_000;
 
 /// Upper bounds of the buckets of [`QueueTotals::waits`].
 pub const WAIT_BOUNDS_MS: [u64; 12] = [
@@ -42,6 +46,10 @@ pub struct QueueTotals {
 /// Counters of one queue.
 #[derive(Debug, Clone, Default)]
 pub(super) struct QueueStats {
+    /// The missing callee of the last leased message.
+    pub awaited_callee: Option<Callee>,
+    /// Attempts in which nothing ran, by message. Engines do not store them.
+    pub refusals: BTreeMap<MessageId, Refusals>,
     done: u64,
     failed_attempts: u64,
     failures: Failures,
@@ -155,6 +163,16 @@ impl QueueStats {
         } else {
             minute.refused_attempts += 1;
             self.failures.refused += 1;
+        }
+    }
+
+    /// Remembers an attempt in which nothing ran for the history of its message.
+    pub(super) fn remember_refusal(&mut self, id: MessageId, failure: &DeliveryFailure) {
+        let attempts = self.refusals.get(&id).map_or(0, |known| known.attempts) + 1;
+        let last = failure.clone();
+        self.refusals.insert(id, Refusals { attempts, last });
+        if self.refusals.len() > REFUSED_MESSAGES_MAX {
+            self.refusals.pop_first();
         }
     }
 

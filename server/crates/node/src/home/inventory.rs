@@ -15,7 +15,7 @@ use crate::demo::labs;
 use crate::former_names;
 use crate::handler_files::HandlerFiles;
 use crate::handlers::PROVIDERS;
-use crate::queue_consumers::{deleted_callees, handler_problems, receivers};
+use crate::queue_consumers::{handler_problems, missing_callees, receivers};
 use crate::queued_edges::{edge_timeouts, resolve_queued_edges};
 use crate::services::built_in_exports;
 
@@ -149,7 +149,9 @@ impl Home {
         for (edge, reason) in problems.chain(&policies.problems) {
             tracing::error!("{}", self.config.edge_problem(edge, &edges, reason.clone()));
         }
-        let mut consumer_problems = deleted_callees(&queued.settings, &self.handlers);
+        // Before the routes lose a deleted handler, so that no attempt is refused.
+        let missing = missing_callees(former_names::read(&self.data), &self.handlers);
+        self.stores.queues.set_missing_callees(missing);
         self.services.queued_edges.set_edges(queued.settings);
         {
             let mut exports = self.local_node.built_in_exports.lock();
@@ -182,8 +184,8 @@ impl Home {
         self.update_root();
         inventory.policies.ingress_routes = self.ingress_routes.of_every_host();
         self.placement.set_inventory_without(inventory, &removed);
-        consumer_problems.extend(handler_problems(&self.config, &self.handlers));
-        self.stores.queues.set_handler_problems(consumer_problems);
+        let problems = handler_problems(&self.config, &self.handlers);
+        self.stores.queues.set_handler_problems(problems);
         self.stores.queues.set_receivers(receivers(&self.handlers));
         self.consumers.routes_changed();
         self.spawn_removal(removed);

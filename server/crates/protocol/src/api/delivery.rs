@@ -16,6 +16,15 @@ pub struct DeliveryFailure {
     pub error: LastError,
 }
 
+/// The attempts of a message in which nothing ran. They use no try.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Refusals {
+    /// Number of those that the node remembers. It forgets them at a restart, and beyond 1,000 messages of a queue.
+    pub attempts: u64,
+    pub last: DeliveryFailure,
+}
+
 impl DeliveryFailure {
     /// Returns the outcome and the reason, for people.
     pub fn text(&self) -> String {

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::Outcome;
-pub use crate::api::delivery::DeliveryFailure;
+pub use crate::api::delivery::{DeliveryFailure, Refusals};
 pub use crate::api::message_selector::{CountedMessages, MessageSelector};
 use crate::api::problem::Problem;
 use crate::name::{HandlerName, QueueName};
@@ -258,6 +258,9 @@ pub struct MessageDetail {
     pub body: Option<Body>,
     /// Failed attempts, oldest first.
     pub attempts: Vec<Attempt>,
+    /// Attempts in which nothing ran, if the node remembers any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusals: Option<Refusals>,
 }
 
 /// Content of a plain message.

@@ -1,7 +1,7 @@
 //! History of a message, newest first: its state, the failed attempts with their errors, and how it was sent. Each entry
 //! links to its trace.
 
-use cleave_protocol::api::queues::{Attempt, LastError, MessageDetail, MessageState};
+use cleave_protocol::api::queues::{Attempt, LastError, MessageDetail, MessageState, Refusals};
 use leptos::prelude::*;
 
 use super::MessagePage;
@@ -9,7 +9,7 @@ use crate::app::components::{badges, prose};
 use crate::app::optional::OptionalSignal;
 use crate::app::pages::queue::row::{moment, trace_link};
 use crate::queues::Obstacle;
-use crate::queues::message_status::MessageStatus;
+use crate::queues::message_status::{MessageStatus, refusals_text};
 
 pub fn card(page: MessagePage) -> AnyView {
     let detail = Memo::new(move |_| page.detail.map(|detail| detail.shown.clone()));
@@ -30,6 +30,7 @@ pub fn card(page: MessagePage) -> AnyView {
             <h2>"History"</h2>
             <ul class="event-log message-history">
                 {state}
+                {move || detail.and_then(|detail| detail.refusals.as_ref().map(refused_attempts))}
                 // A full history drops its oldest attempt, so the numbers move on.
                 <For
                     each=attempts
@@ -79,6 +80,19 @@ fn failed_attempt(number: usize, attempt: &Attempt) -> AnyView {
             <time class="num-left faint">{moment(attempt.ended_unix_ms)}</time>
             <span class="state bad">{attempt.error.outcome().label()}</span>
             <span class="event-log-text">{error_text(&attempt.error)}" "{trace_link(attempt.trace, "Trace")}</span>
+        </li>
+    }
+    .into_any()
+}
+
+/// Returns one entry for all attempts in which nothing ran, with the time and the reason of the last one.
+fn refused_attempts(refusals: &Refusals) -> AnyView {
+    let last = &refusals.last;
+    view! {
+        <li data-refusals=refusals.attempts.to_string()>
+            <time class="num-left faint">{moment(last.ended_unix_ms)}</time>
+            <span class="state warn">{last.outcome.label()}</span>
+            <span class="event-log-text">{error_text(&last.error)}" "<span class="soft">{refusals_text(refusals.attempts)}</span></span>
         </li>
     }
     .into_any()

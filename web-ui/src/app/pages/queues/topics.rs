@@ -118,7 +118,7 @@ fn row(topics: Topics, name: QueueName) -> AnyView {
                 <td><span class="strong" data-row="" tabindex="0">{name.to_string()}</span></td>
                 <td class="num">{text(|topic| topic.figure(format::count(topic.messages)))}</td>
                 <td class="num wide">{text(|topic| topic.figure(topic.last_offset.to_string()))}</td>
-                <td class="num wide">{text(kept_since)}</td>
+                <td class="num wide">{text(|topic| topic.figure(kept_since(topic)))}</td>
                 <td><ul class="subscribers"><For each=queues key=Clone::clone children=move |queue| subscriber(topic, queue) /></ul></td>
                 <td class="num">
                     <button class="btn tiny" data-action="publish" aria-expanded=move || is_open.get().to_string()
@@ -151,7 +151,7 @@ fn subscriber(topic: Memo<Option<Topic>>, name: QueueName) -> AnyView {
 
 fn lag_text(queue: &Subscriber) -> String {
     match queue.lag {
-        0 => "up to date".to_owned(),
+        0 => "has received all".to_owned(),
         lag => format!("{} behind", format::count(lag)),
     }
 }

@@ -94,6 +94,7 @@ pub(super) fn detail(context: &Context, stored: StoredMessage) -> MessageDetail 
         error: attempt.error,
         trace: attempt.trace.as_ref().map(link),
     });
+    let refusals = context.queues.refusals(&stored.message.queue, stored.message.id);
     MessageDetail {
         message: Message {
             arguments,
@@ -108,6 +109,7 @@ pub(super) fn detail(context: &Context, stored: StoredMessage) -> MessageDetail 
         ),
         body,
         attempts: attempts.collect(),
+        refusals,
     }
 }
 

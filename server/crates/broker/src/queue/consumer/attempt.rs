@@ -131,6 +131,7 @@ impl Attempt {
         queues.update_stats(queue, |stats, now_ms| {
             if matches!(self.outcome, AttemptOutcome::Unavailable(_)) {
                 stats.record_refusal(now_ms, outcome);
+                stats.remember_refusal(self.fence.id, &failure);
             }
             stats.record_failure(failure);
         });

@@ -242,19 +242,6 @@ async fn messages_of_stopped_handler_wait_without_attempts() {
 }
 
 #[tokio::test]
-async fn calls_of_deleted_handler_wait_without_attempts() {
-    let harness = harness(&[FakeBehavior::Ok]).await;
-    let reason = "there is no handler `email`";
-    let problems = [(queue(), HandlerProblem::NoCallee(reason.to_owned()))];
-    harness.queues().set_handler_problems(problems.into());
-    check_waits_without_attempts(&harness, call_message(), reason).await;
-
-    harness.queues().set_handler_problems([].into());
-    harness.consumers.routes_changed();
-    harness.wait_for_count(&queue(), MessageState::Done, 1).await;
-}
-
-#[tokio::test]
 async fn failed_attempts_are_retried_until_tries_run_out() {
     let behaviors = [
         FakeBehavior::Err(&[]),
