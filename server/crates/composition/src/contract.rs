@@ -78,7 +78,7 @@ impl<'f> Contract<'f> {
 
 /// Returns the name that all interchangeable versions of an interface share.
 pub(crate) fn semver_range(name: &str) -> String {
-    InterfaceName::parse(name).map_or_else(|_| name.to_owned(), |name| name.semver_range())
+    InterfaceName::parse(name).map_or_else(|_| name.to_owned(), |name| name.semver_range().to_owned())
 }
 
 /// Returns the types of a component. The bodies of its functions are left to the compiler.

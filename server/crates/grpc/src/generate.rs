@@ -64,7 +64,7 @@ struct Member {
 /// Returns the package of an interface: `shop.cart.v0_1` for `shop:cart/cart@0.1.3`.
 pub fn package(interface: &InterfaceName) -> String {
     let range = interface.semver_range();
-    let (name, version) = range.split_once('@').unwrap_or((&range, ""));
+    let (name, version) = range.split_once('@').unwrap_or((range, ""));
     let package = name.split('/').next().unwrap_or_default().split(':');
     let version = (!version.is_empty()).then(|| format!("v{}", version.to_snake_case()));
     let parts: Vec<String> = package.map(|part| part.to_snake_case()).chain(version).collect();

@@ -57,8 +57,10 @@ pub fn is_build_hook(served_name: &str, mut functions: impl Iterator<Item = impl
 
 /// Returns true if an interface of WASI has a version that wasmtime implements.
 pub fn has_released_version(interface: &str) -> bool {
-    let range = InterfaceName::parse(interface).map(|name| name.semver_range());
-    range.is_ok_and(|range| range.ends_with("@0.2") || range.ends_with("@0.3"))
+    InterfaceName::parse(interface).is_ok_and(|name| {
+        let range = name.semver_range();
+        range.ends_with("@0.2") || range.ends_with("@0.3")
+    })
 }
 
 /// Returns true if an interface belongs to the base of WASI, in a version that wasmtime implements.

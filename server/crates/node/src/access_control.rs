@@ -5,7 +5,7 @@
 //! same moment, and calls by older routes may still run. A node without routes may act for nobody, because its machine
 //! may have been removed from the cluster.
 //!
-//! The permissions are computed here and enforced by the endpoint.
+//! The permissions are computed here and enforced by the endpoint, which sees only calls from other nodes.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -80,19 +80,28 @@ impl AccessControl {
     }
 
     fn update_endpoint(&mut self, quic: &PeerTransport) {
-        let mut permissions = Permissions::default();
-        self.all_routes()
-            .for_each(|routes| add_permissions(routes, &mut permissions));
-        quic.set_permissions(permissions);
+        quic.set_permissions(self.permissions(quic.node()));
         self.update_callers(quic);
     }
 
+    /// Returns the permissions on the node `own`. No peer may act for a handler that all routes have only there.
+    fn permissions(&self, own: &NodeName) -> Permissions {
+        let handlers = self.all_routes().flat_map(|routes| &routes.handlers);
+        let elsewhere = handlers.filter(|handler| handler.node != *own);
+        let callers: HashSet<&HandlerName> = elsewhere.map(|handler| &handler.name).collect();
+
+        let mut permissions = Permissions::default();
+        if !callers.is_empty() {
+            self.all_routes()
+                .for_each(|routes| add_permissions(routes, &callers, &mut permissions));
+        }
+        permissions
+    }
+
     fn update_callers(&mut self, quic: &PeerTransport) {
-        let callers = self.next_callers(|node| quic.is_gone(&node.name, node.incarnation));
+        let callers = self.next_callers(quic.node(), |node| quic.is_gone(&node.name, node.incarnation));
         for (node, names) in callers {
-            if node != *quic.node() {
-                quic.set_callers(&node, names);
-            }
+            quic.set_callers(&node, names);
         }
     }
 
@@ -111,11 +120,12 @@ impl AccessControl {
             .map(AsRef::as_ref)
     }
 
-    /// Returns the handlers that each node may act for: those that it serves, and the gRPC services that these
-    /// import, whose credentials it needs. Includes nodes that may act for none any more.
+    /// Returns the handlers that each node except `own` may act for: those that it serves, and the gRPC services that
+    /// these import, whose credentials it needs. Includes nodes that may act for none any more.
     /// Of replaced routes, only processes that still run count.
     fn next_callers(
         &mut self,
+        own: &NodeName,
         has_ended: impl Fn(&NodeRoute) -> bool,
     ) -> HashMap<NodeName, HashSet<HandlerName>> {
         let older = self.older.iter().flat_map(|(_, routes)| {
@@ -134,11 +144,11 @@ impl AccessControl {
             .flat_map(|routes| &routes.handlers);
         let services: HashSet<_> = self.all_routes().flat_map(services_by_importer).collect();
         let mut callers: HashMap<NodeName, HashSet<HandlerName>> = HashMap::new();
-        for handler in older.chain(present) {
+        for handler in older.chain(present).filter(|handler| handler.node != *own) {
             let names = callers.entry(handler.node.clone()).or_default();
             names.insert(handler.name.clone());
-            let own = services.iter().filter(|(importer, _)| **importer == handler.name);
-            names.extend(own.map(|(_, service)| (*service).clone()));
+            let imported = services.iter().filter(|(importer, _)| **importer == handler.name);
+            names.extend(imported.map(|(_, service)| (*service).clone()));
         }
         let nodes = callers.keys().cloned().collect();
         for node in std::mem::replace(&mut self.callers, nodes) {
@@ -193,25 +203,25 @@ fn fallbacks(routes: &Routes) -> impl Iterator<Item = (&HandlerName, &InterfaceN
 
 /// Adds the calls that these routes allow, each with its callee: another handler, the fallback or the queue of the edge,
 /// or a built-in service. A caller that selects its callees by name can call every provider of an interface that it imports.
-/// HTTP requests always name their callee.
-fn add_permissions(routes: &Routes, permissions: &mut Permissions) {
+/// HTTP requests always name their callee. Of the handlers, only `callers` get permissions.
+fn add_permissions(routes: &Routes, callers: &HashSet<&HandlerName>, permissions: &mut Permissions) {
     let queue = HandlerName::queue();
-    let providers: HashMap<String, &[HandlerName]> = routes
+    let providers: HashMap<&str, &[HandlerName]> = routes
         .interfaces
         .iter()
         .map(|route| (route.interface.semver_range(), route.providers.as_slice()))
         .collect();
-    let queued: HashSet<(&HandlerName, String)> = routes
+    let queued: HashSet<(&HandlerName, &str)> = routes
         .queued_edges
         .iter()
         .map(|edge| (&edge.caller, edge.interface.semver_range()))
         .collect();
-    let edge_providers: HashMap<(&HandlerName, String), &HandlerName> = routes
+    let edge_providers: HashMap<(&HandlerName, &str), &HandlerName> = routes
         .edge_providers
         .iter()
         .map(|edge| ((&edge.caller, edge.interface.semver_range()), &edge.provider))
         .collect();
-    let fallbacks: HashMap<(&HandlerName, String), &HandlerName> = fallbacks(routes)
+    let fallbacks: HashMap<(&HandlerName, &str), &HandlerName> = fallbacks(routes)
         .map(|(caller, interface, handler)| ((caller, interface.semver_range()), handler))
         .collect();
     for service in &routes.services {
@@ -221,7 +231,11 @@ fn add_permissions(routes: &Routes, permissions: &mut Permissions) {
             &builtin::settings::load_function(),
         );
     }
-    for permission in &routes.permissions {
+    for permission in routes
+        .permissions
+        .iter()
+        .filter(|one| callers.contains(&one.caller))
+    {
         let caller = &permission.caller;
         let selects_callees = selects_callees(&permission.functions);
         for function in &permission.functions {
@@ -233,7 +247,7 @@ fn add_permissions(routes: &Routes, permissions: &mut Permissions) {
                 let web_handlers = routes.handlers.iter().filter(|handler| handler.http);
                 web_handlers.for_each(|callee| permissions.allow(caller, &callee.name, function));
             }
-            let candidates = providers.get(&range).copied().unwrap_or_default();
+            let candidates = providers.get(range).copied().unwrap_or_default();
             let key = (caller, range);
             let mut others = candidates.iter().filter(|name| *name != caller);
             if selects_callees {
@@ -295,7 +309,7 @@ mod tests {
         let node = NodeName::parse("cart@b").unwrap();
         // Returns the number of handlers, or `None` if nothing changes for the node.
         let handlers = |state: &mut AccessControl, has_ended: bool| {
-            let callers = state.next_callers(|route| has_ended && route.name == node);
+            let callers = state.next_callers(&NodeName::home(), |route| has_ended && route.name == node);
             callers.get(&node).map(HashSet::len)
         };
         let mut state = AccessControl {
@@ -331,17 +345,25 @@ mod tests {
             }],
             ..routes(&["mailer", "greeter"])
         };
-        let mut permissions = Permissions::default();
         let mut expected = Permissions::default();
-        add_permissions(&routes, &mut permissions);
         expected.allow(&name("mailer"), &HandlerName::state(), &load);
-        assert_eq!(permissions, expected);
         let mut state = AccessControl {
             current: Arc::new(routes),
             ..AccessControl::default()
         };
-        let callers = state.next_callers(|_| false);
+        assert_eq!(state.permissions(&NodeName::home()), expected);
+        let callers = state.next_callers(&NodeName::home(), |_| false);
         let greeter = NodeName::parse("greeter").unwrap();
         assert_eq!(callers[&greeter], HashSet::from([name("greeter")]));
+
+        // On its own node, it needs permissions only while any routes have it on another one.
+        let own = NodeName::parse("mailer").unwrap();
+        assert_eq!(state.permissions(&own), Permissions::default());
+        let moved = Arc::new(self::routes(&["mailer@b"]));
+        state.prepared = Some(Arc::clone(&moved));
+        assert_eq!(state.permissions(&own), expected);
+        state.prepared = None;
+        state.older.push_back((Instant::now(), moved));
+        assert_eq!(state.permissions(&own), expected);
     }
 }

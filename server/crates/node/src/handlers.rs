@@ -144,6 +144,16 @@ impl Entry {
         self.version.as_ref().filter(|_| !self.is_stopped)
     }
 
+    /// Returns true if the active version can bind callers to its process.
+    fn has_local_only_export(&self) -> bool {
+        let exports = self
+            .version
+            .iter()
+            .flat_map(|version| &version.artifact().exports);
+        let mut functions = exports.flat_map(|export| &export.functions);
+        functions.any(|function| !function.ty.is_serializable())
+    }
+
     /// Forgets the former file, and cancels its load.
     fn end_load(&mut self) {
         self.loading = None;
@@ -526,7 +536,7 @@ impl Handlers {
 
     /// Returns the input of the placement. `queued_edges` adds the queued edges.
     pub(super) fn inventory(&self) -> Inventory {
-        let listed = self.list();
+        let listed = self.list_with_callers(|_, entry| entry.has_local_only_export());
         let bound = plan::members(&listed);
         let table = self.table.read();
         let mut inventory = Inventory {

@@ -328,31 +328,29 @@ impl InterfaceName {
 
     /// Returns true if this is the same interface in the same semver range, so that one version can replace the other.
     pub fn is_compatible_with(&self, other: &Self) -> bool {
-        // Most names differ, which is known without creating the ranges.
+        // Most names differ, which is known without reading the versions.
         self.unversioned() == other.unversioned() && self.semver_range() == other.semver_range()
     }
 
     /// Returns the semver range. Versions in the same range are interchangeable: `@1.4.2` and `@1.0.0` share
     /// `ns:pkg/iface@1`. Below 1.0 the minor version counts, as in cargo and in the component linker. A pre-release
     /// matches only itself.
-    pub fn semver_range(&self) -> String {
+    pub fn semver_range(&self) -> &str {
         let Some(version) = self.version() else {
-            return self.0.as_ref().to_owned();
+            return &self.0;
         };
+        let version_start = self.0.len() - version.len();
+
         // Build metadata after the plus sign does not affect compatibility.
         let version = version.split_once('+').map_or(version, |(version, _)| version);
-        if version.contains('-') {
-            return format!("{}@{version}", self.unversioned());
-        }
         let mut parts = version.split('.');
-        let major = parts.next().unwrap_or("0");
-        let minor = parts.next().unwrap_or("0");
-        let name = self.unversioned();
-        match (major, minor) {
-            ("0", "0") => format!("{name}@{version}"),
-            ("0", minor) => format!("{name}@0.{minor}"),
-            (major, _) => format!("{name}@{major}"),
-        }
+        let range_bytes = match (parts.next().unwrap_or("0"), parts.next().unwrap_or("0")) {
+            _ if version.contains('-') => version.len(),
+            ("0", "0") => version.len(),
+            ("0", minor) => "0.".len() + minor.len(),
+            (major, _) => major.len(),
+        };
+        &self.0[..version_start + range_bytes]
     }
 }
 
@@ -572,7 +570,7 @@ mod tests {
 
     #[test]
     fn semver_range_groups_compatible_versions() {
-        let range = |text: &str| InterfaceName::parse(text).unwrap().semver_range();
+        let range = |text: &str| InterfaceName::parse(text).unwrap().semver_range().to_owned();
         assert_eq!(range("shop:cart/cart@1.4.2"), range("shop:cart/cart@1.0.0"));
         assert_ne!(range("shop:cart/cart@1.4.2"), range("shop:cart/cart@2.0.0"));
         assert_eq!(range("shop:cart/cart@0.1.0"), range("shop:cart/cart@0.1.9"));
@@ -587,6 +585,16 @@ mod tests {
         );
         assert_eq!(range("shop:cart/cart@0.0.3+a"), range("shop:cart/cart@0.0.3+b"));
         assert_eq!(range("a:b/c"), "a:b/c");
+        for (version, expected) in [
+            ("12.4.2", "12"),
+            ("1+a-b", "1"),
+            ("0.10.3", "0.10"),
+            ("0.0.3+a", "0.0.3"),
+            ("0", "0"),
+            ("1.2.0-rc.1+a", "1.2.0-rc.1"),
+        ] {
+            assert_eq!(range(&format!("a:b/c@{version}")), format!("a:b/c@{expected}"));
+        }
     }
 
     #[test]

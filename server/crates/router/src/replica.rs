@@ -248,7 +248,7 @@ impl Replicas {
         let functions = self
             .affinities
             .get(interface.as_str())
-            .or_else(|| self.affinities.get(&interface.semver_range()))?;
+            .or_else(|| self.affinities.get(interface.semver_range()))?;
         let affinity = functions.get(&call.function.function)?;
         encoding_layout::find_parameter(&call.args, &affinity.preceding, &affinity.parameter).map(stable_hash)
     }
@@ -334,7 +334,7 @@ fn spread(number: u64) -> u64 {
 
 /// Returns the keys under which an interface is stored: its exact name and its semver range.
 pub(super) fn lookup_keys(interface: &InterfaceName) -> [String; 2] {
-    [interface.as_str().to_owned(), interface.semver_range()]
+    [interface.as_str(), interface.semver_range()].map(str::to_owned)
 }
 
 #[cfg(test)]

@@ -425,7 +425,7 @@ impl RouteTable {
             return std::slice::from_ref(built_in);
         }
         let exact = self.interfaces.get(interface.as_str());
-        let providers = exact.or_else(|| self.interfaces.get(&interface.semver_range()));
+        let providers = exact.or_else(|| self.interfaces.get(interface.semver_range()));
         providers.map_or(&[], AsRef::as_ref)
     }
 
@@ -534,7 +534,7 @@ fn find_edge<'e, T>(edges: &'e ByEdge<T>, caller: &HandlerName, interface: &Inte
     let of_caller = edges.get(caller)?;
     of_caller
         .get(interface.as_str())
-        .or_else(|| of_caller.get(&interface.semver_range()))
+        .or_else(|| of_caller.get(interface.semver_range()))
 }
 
 #[cfg(test)]

@@ -119,7 +119,11 @@ pub fn is_reserved(interface: &str) -> bool {
 
 /// Returns true if the linker uses one of the `defined` interfaces for an import: one in the same semver range.
 fn is_one_of(interface: &str, defined: &[&str]) -> bool {
-    let range = |name| InterfaceName::parse(name).ok().map(|name| name.semver_range());
+    let range = |name| {
+        InterfaceName::parse(name)
+            .ok()
+            .map(|name| name.semver_range().to_owned())
+    };
     let wanted = range(interface);
     defined.iter().any(|name| range(name) == wanted)
 }

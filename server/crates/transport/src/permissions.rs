@@ -37,7 +37,7 @@ impl Callable {
     fn new(handler: &HandlerName, function: &FunctionPath) -> Self {
         Self {
             handler: handler.clone(),
-            track: function.interface.semver_range(),
+            track: function.interface.semver_range().to_owned(),
             function: Arc::clone(&function.function),
         }
     }

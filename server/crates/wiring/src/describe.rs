@@ -4,6 +4,8 @@
 //! Pure. Each function has its reach (routable, or local only). Each import has its kind (host, built-in, handler or
 //! types) and its provider.
 
+use std::collections::BTreeSet;
+
 use cleave_inspect::Docs;
 use cleave_protocol::api::handlers::{Export, Function, Import, ImportKind, MissingImport, Remotability};
 use cleave_protocol::{HandlerName, InterfaceName};
@@ -61,6 +63,28 @@ pub fn imports(name: &HandlerName, artifact: &Artifact, resolution: &Resolution)
         }
     });
     imports.collect()
+}
+
+/// Returns the handlers that have one of `callees` as the provider of an import, also while that is stopped.
+pub fn callers_of<'r>(
+    callees: &BTreeSet<&HandlerName>,
+    resolution: &'r Resolution,
+) -> BTreeSet<&'r HandlerName> {
+    let served = resolution
+        .served_by
+        .iter()
+        .map(|((caller, _), callee)| (caller, callee));
+    let stopped = resolution.missing.iter().flat_map(|(caller, missing)| {
+        let callees = missing
+            .iter()
+            .filter_map(|missing| missing.stopped_provider.as_ref());
+        callees.map(move |callee| (caller, callee))
+    });
+
+    let edges = served
+        .chain(stopped)
+        .filter(|(_, callee)| callees.contains(callee));
+    edges.map(|(caller, _)| caller).collect()
 }
 
 /// Returns the imports without a provider. `is_queued` returns true for interfaces whose calls wait in a queue

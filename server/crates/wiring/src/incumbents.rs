@@ -25,11 +25,11 @@ pub struct Incumbents {
 
 impl Incumbents {
     pub fn of_interface(&self, interface: &InterfaceName) -> Option<&HandlerName> {
-        self.interfaces.get(&interface.semver_range())
+        self.interfaces.get(interface.semver_range())
     }
 
     pub(super) fn of_edge(&self, importer: &HandlerName, import: &InterfaceName) -> Option<&HandlerName> {
-        self.edges.get(importer)?.get(&import.semver_range())
+        self.edges.get(importer)?.get(import.semver_range())
     }
 
     /// Returns the incumbents after a resolution with this wiring. `deployed` includes the stopped handlers.
@@ -46,7 +46,7 @@ impl Incumbents {
                 .filter(|name| deployed.contains_key(*name))
             {
                 next.interfaces
-                    .insert(route.interface.semver_range(), first.clone());
+                    .insert(route.interface.semver_range().to_owned(), first.clone());
             }
         }
 
@@ -56,7 +56,7 @@ impl Incumbents {
             let incumbent = next.of_edge(importer, import);
             if is_file(provider) && incumbent.is_none_or(|name| !wiring.absent.contains(name)) {
                 let edges = next.edges.entry(importer.clone()).or_default();
-                edges.insert(import.semver_range(), provider.clone());
+                edges.insert(import.semver_range().to_owned(), provider.clone());
             }
         }
         next

@@ -282,14 +282,14 @@ fn edge(importer: &HandlerName, import: &InterfaceName) -> EdgeName {
 /// Who may serve each import.
 struct Providers<'w> {
     /// In order of preference.
-    by_range: BTreeMap<String, Vec<HandlerName>>,
+    by_range: BTreeMap<&'w str, Vec<HandlerName>>,
     artifacts: &'w Artifacts,
     wiring: &'w Wiring,
 }
 
 impl<'w> Providers<'w> {
     fn new(artifacts: &'w Artifacts, wiring: &'w Wiring) -> Self {
-        let incumbent = |range: &String| {
+        let incumbent = |range: &str| {
             let is_in_place = |name: &&HandlerName| match artifacts.get(*name) {
                 Some(artifact) => {
                     exported_name(artifact, range).is_some() && !wiring.parts.contains_key(*name)
@@ -300,7 +300,7 @@ impl<'w> Providers<'w> {
             name.into_iter().cloned().collect()
         };
 
-        let mut by_range: BTreeMap<String, Vec<HandlerName>> = BTreeMap::new();
+        let mut by_range: BTreeMap<&str, Vec<HandlerName>> = BTreeMap::new();
         for (name, artifact) in artifacts
             .iter()
             .filter(|(name, _)| !wiring.parts.contains_key(*name))
@@ -308,7 +308,7 @@ impl<'w> Providers<'w> {
             for interface in &artifact.exports {
                 let names = by_range
                     .entry(interface.name.semver_range())
-                    .or_insert_with_key(incumbent);
+                    .or_insert_with_key(|range| incumbent(range));
                 if wiring.prefers(name, &interface.name) {
                     names.retain(|other| other != name);
                     names.insert(0, name.clone());
@@ -341,7 +341,7 @@ impl<'w> Providers<'w> {
 
     fn of(&self, interface: &InterfaceName) -> &[HandlerName] {
         self.by_range
-            .get(&interface.semver_range())
+            .get(interface.semver_range())
             .map_or(&[], Vec::as_slice)
     }
 

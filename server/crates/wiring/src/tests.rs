@@ -241,6 +241,30 @@ fn serves_cyclic_imports() {
 }
 
 #[test]
+fn callers_include_those_of_a_stopped_provider() {
+    let handlers = known([
+        ("cart", needs(&[EMAIL], &[CART])),
+        ("checkout", needs(&[CART], &[])),
+    ]);
+    let wiring = Wiring {
+        absent: [name("email")].into(),
+        stopped: [(name("email"), vec![interface(EMAIL)])].into(),
+        ..Wiring::default()
+    };
+    let resolution = resolve(&handlers, &wiring);
+
+    for (callee, expected) in [
+        ("cart", Some("checkout")),
+        ("email", Some("cart")),
+        ("checkout", None),
+    ] {
+        let callers = describe::callers_of(&BTreeSet::from([&name(callee)]), &resolution);
+        let callers = Vec::from_iter(callers.into_iter().map(HandlerName::as_str));
+        assert_eq!(callers, Vec::from_iter(expected), "{callee}");
+    }
+}
+
+#[test]
 fn type_mismatch_shows_both_signatures() {
     let wide = artifact(&component(&[], &[(CART, U64_SIGNATURE)]));
     let handlers = known([("checkout", needs(&[CART], &[])), ("cart", wide)]);

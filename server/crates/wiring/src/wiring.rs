@@ -46,10 +46,15 @@ pub(super) fn not_chosen(edge: &EdgeName, provider: &HandlerName, others: &[&Han
 
 /// Says so if the providers of an edge's interface pass its calls back to the caller, as wrappers can.
 pub(super) fn cycle(edge: &EdgeName, resolution: &Resolution) -> Option<String> {
+    // All versions of the interface come after this name.
+    let unversioned = edge.unversioned().interface;
     let provider_of = |importer: &HandlerName| {
-        let mut served = resolution.served_by.iter();
-        let found =
-            served.find(|((name, import), _)| name == importer && import.is_compatible_with(&edge.interface));
+        let served = resolution
+            .served_by
+            .range((importer.clone(), unversioned.clone())..);
+        let found = served
+            .take_while(|((name, _), _)| name == importer)
+            .find(|((_, import), _)| import.is_compatible_with(&edge.interface));
         found.map(|(_, provider)| provider)
     };
 

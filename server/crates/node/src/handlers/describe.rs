@@ -1,6 +1,6 @@
 //! Describes the handlers for the API.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_protocol::api::attention::Concern;
 use cleave_protocol::api::handlers::{Caller, Handler, HandlerState, RefusedFile};
@@ -14,10 +14,32 @@ use super::{Entry, Handlers, Version};
 impl Handlers {
     /// Returns all handlers for the API, without nodes and metrics. Files that are rejected for their names come last.
     pub(crate) fn list(&self) -> Vec<Handler> {
+        self.list_with_callers(|_, _| true)
+    }
+
+    /// Returns one item of [`Self::list`].
+    pub(crate) fn describe(&self, name: &HandlerName) -> Option<Handler> {
+        let mut listed = self.list_with_callers(|other, _| other == name).into_iter();
+        listed.find(|handler| handler.name == *name)
+    }
+
+    /// Lists the selected handlers, their callers and the misnamed files. Only the selected ones have all their `callers`.
+    pub(super) fn list_with_callers(
+        &self,
+        is_selected: impl Fn(&HandlerName, &Entry) -> bool,
+    ) -> Vec<Handler> {
         let table = self.table.read();
+        let selected = table
+            .entries
+            .iter()
+            .filter(|(name, entry)| is_selected(name, entry));
+        let selected = BTreeSet::from_iter(selected.map(|(name, _)| name));
+        let callers = describe::callers_of(&selected, &table.resolution);
+
         let mut listed: Vec<Handler> = table
             .entries
             .iter()
+            .filter(|(name, _)| selected.contains(name) || callers.contains(name))
             .map(|(name, entry)| self.to_api_handler(name, entry, &table.resolution))
             .collect();
         self.add_callers(&mut listed);

@@ -30,6 +30,8 @@ impl Handlers {
         // A dangling link counts as existing, because its target may be about to be built again.
         if path.symlink_metadata().is_err() {
             self.remove(&name, &file);
+            // The routes of a deleted handler end, also while its successor loads.
+            self.notify_switched();
             let successor = self.successor(&name)?;
             return self.file_to_load(successor);
         }

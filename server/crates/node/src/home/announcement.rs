@@ -6,7 +6,6 @@ use std::time::Duration;
 use cleave_common::console::print_line;
 use cleave_common::text::escape;
 use cleave_config::Config;
-use cleave_ingress::HomeState as _;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::next_steps::describe_steps;
@@ -132,10 +131,7 @@ impl Home {
         let mut changes = self.handlers.changes();
         let mut routed = self.placement.routed();
         loop {
-            let handler = self
-                .handlers()
-                .into_iter()
-                .find(|handler| handler.name == *name)?;
+            let handler = self.describe(name)?;
             if has_version(&routed.borrow_and_update(), name, &handler.version) && is_serving(&handler) {
                 return Some(handler);
             }

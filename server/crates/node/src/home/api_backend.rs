@@ -46,8 +46,18 @@ impl Home {
         self.data.join("handlers")
     }
 
-    fn add_live_stats(&self, listed: Vec<Handler>) -> Vec<Handler> {
-        self.nodes.add_live_stats(&self.placement.status(), listed)
+    /// Returns one item of [`HomeState::handlers`].
+    pub(super) fn describe(&self, name: &HandlerName) -> Option<Handler> {
+        self.add_live_state(vec![self.handlers.describe(name)?]).pop()
+    }
+
+    fn add_live_state(&self, listed: Vec<Handler>) -> Vec<Handler> {
+        let public = self.config.public_interfaces();
+        let mut handlers = self.nodes.add_live_stats(&self.placement.status(), listed);
+        for handler in &mut handlers {
+            handler.dependents = self.dependents(handler, &public);
+        }
+        handlers
     }
 
     /// `public` are the configured public interfaces.
@@ -139,12 +149,7 @@ impl HomeState for Home {
     }
 
     fn handlers(&self) -> Vec<Handler> {
-        let public = self.config.public_interfaces();
-        let mut handlers = self.add_live_stats(self.handlers.list());
-        for handler in &mut handlers {
-            handler.dependents = self.dependents(handler, &public);
-        }
-        handlers
+        self.add_live_state(self.handlers.list())
     }
 
     fn has_handler(&self, name: &str) -> bool {

@@ -52,13 +52,9 @@ impl Home {
         // Otherwise one file of a deployment could serve without the others.
         let _idle = self.handlers.between_deployments().await;
         for file in files {
-            let is_deleted = file.symlink_metadata().is_err();
-            let load = self.handlers.begin_load(file);
-            if is_deleted || load.is_none() {
-                // The routes of a deleted handler end, also while its successor loads.
-                self.handlers.notify_switched();
-            }
-            let Some(load) = load else { continue };
+            let Some(load) = self.handlers.begin_load(file) else {
+                continue;
+            };
 
             let home = Arc::clone(self);
             self.listener_tasks.spawn("load-handler", async move {

@@ -1,5 +1,6 @@
 //! The counters that nodes report: asks for them, and adds them up for each handler.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -39,13 +40,11 @@ impl NodeRegistry {
     pub(crate) fn add_live_stats(&self, status: &PlacementStatus, mut listed: Vec<Handler>) -> Vec<Handler> {
         self.local_node.router.edges().add_calls(&mut listed);
         let nodes = self.list(Vec::new());
-        let instances: Vec<_> = self
-            .local_node
-            .runtime
-            .instance_stats()
-            .into_iter()
-            .chain(self.instance_stats())
-            .collect();
+        let mut instances: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let local = self.local_node.runtime.instance_stats();
+        for (name, metrics) in local.into_iter().chain(self.instance_stats()) {
+            instances.entry(name).or_default().push(metrics);
+        }
         let created = self.count_instances();
         for handler in &mut listed {
             let created = created.get(&handler.name).copied().unwrap_or_default();
@@ -62,10 +61,10 @@ impl NodeRegistry {
             let is_down = !own.is_empty() && own.iter().all(|node| node.state == NodeState::Down);
             if is_down && handler.state == HandlerState::Serving {
                 let reasons = own.iter().find_map(|node| node.last_error.clone());
-                let reason = reasons.unwrap_or_else(|| "its node stopped".to_owned());
+                let reason = reasons.unwrap_or_else(|| "its process died".to_owned());
                 handler.state = HandlerState::Down { reason };
             }
-            for (_, metrics) in instances.iter().filter(|(name, _)| *name == handler.name) {
+            for metrics in instances.remove(&handler.name).unwrap_or_default() {
                 stats.instances_idle += metrics.idle;
                 stats.instances_busy += metrics.busy;
                 stats.instance_start_p50_us = stats.instance_start_p50_us.max(metrics.start_p50_us);

@@ -4,7 +4,6 @@ use cleave_api::{DeployError, Deployment, HandlerFile};
 use cleave_call::rejection::Rejection;
 use cleave_common::error_chain;
 use cleave_composition::{request_parts, without_request};
-use cleave_ingress::HomeState as _;
 use cleave_placement::Inventory;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::handlers::Handler;
@@ -61,8 +60,7 @@ impl Home {
                     && inventory.edge_providers == providers
             };
 
-            let mut listed = self.handlers().into_iter();
-            match listed.find(|handler| handler.name == *name && handler.file.is_none()) {
+            match self.describe(name).filter(|handler| handler.file.is_none()) {
                 // It has waited for a file of the handlers folder, whose migrations have failed.
                 Some(Handler {
                     refused: Some(refused),
