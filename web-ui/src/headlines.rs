@@ -47,8 +47,7 @@ pub struct HealthIssue {
     pub is_failing: bool,
 }
 
-/// Returns the problems of all handlers and external callees, at most one for each. Failing handlers come first,
-/// and causes before the callers that they affect.
+/// Returns the problems of all handlers and external callees, at most one for each, in the order of `sort_issues`.
 pub fn health_issues(handlers: &[Handler], nodes: &[Node], edges: &[Edge]) -> Vec<HealthIssue> {
     let mut found: Vec<HealthIssue> = handlers
         .iter()
@@ -61,13 +60,18 @@ pub fn health_issues(handlers: &[Handler], nodes: &[Node], edges: &[Edge]) -> Ve
             .into_iter()
             .filter_map(|name| failing_calls(name, edges)),
     );
+    sort_issues(&mut found, edges);
+    found
+}
+
+/// Puts failing handlers first, and causes before the callers that they affect.
+pub(crate) fn sort_issues(issues: &mut [HealthIssue], edges: &[Edge]) {
     let calls_failing = |name: &HandlerName| {
         edges
             .iter()
             .any(|edge| edge.caller == *name && edge.error_rate_per_s > 0.0)
     };
-    found.sort_by_key(|issue| (!issue.is_failing, calls_failing(&issue.handler)));
-    found
+    issues.sort_by_key(|issue| (!issue.is_failing, calls_failing(&issue.handler)));
 }
 
 /// Returns the title and the text for a system without problems. What is still starting is none, but does not serve yet.
@@ -84,7 +88,7 @@ pub fn without_issues(handlers: &[Handler], nodes: &[Node]) -> (&'static str, &'
     } else {
         (
             "All is well",
-            "All handlers are serving, all nodes are up, and no calls failed in the last 10 s.",
+            "All handlers are serving, all nodes are ready, and no calls failed in the last 10 s.",
         )
     }
 }
@@ -115,7 +119,7 @@ impl FailurePages {
 }
 
 /// Returns the problem of a callee if calls to it fail.
-fn failing_calls(name: &HandlerName, edges: &[Edge]) -> Option<HealthIssue> {
+pub(crate) fn failing_calls(name: &HandlerName, edges: &[Edge]) -> Option<HealthIssue> {
     // A stored call counts when it is delivered.
     let own = edges.iter().filter(|edge| {
         edge.callee == *name && (edge.transport != Transport::Queue || edge.error_rate_per_s > 0.0)
@@ -143,7 +147,7 @@ fn failing_calls(name: &HandlerName, edges: &[Edge]) -> Option<HealthIssue> {
 }
 
 /// Describes the share of each outcome in all calls or requests: `25 % were refused`.
-fn shares(errors: ErrorCounts, errors_per_s: f64, all_per_s: f64) -> Vec<String> {
+pub(crate) fn shares(errors: ErrorCounts, errors_per_s: f64, all_per_s: f64) -> Vec<String> {
     let describe = |(outcome, per_s): (Outcome, f64)| {
         let ending = match outcome {
             Outcome::Refused => "were refused",

@@ -100,7 +100,7 @@ impl Selection {
     }
 }
 
-/// Returns the number of traces in a selection, and how many of them failed.
+/// Returns the number of traces in a selection, and how many of them have a failed span.
 pub fn count_traces(heatmap: &Heatmap, selection: Selection) -> (u64, u64) {
     let cells = heatmap.cells.iter().filter(|cell| selection.has(cell));
     cells.fold((0, 0), |(count, failed), cell| {
@@ -285,7 +285,7 @@ pub fn describe_selection(heatmap: &Heatmap, selection: Selection, here: TimeCon
         (0, _) => "no trace".to_owned(),
         (count, 0) => format::plural(count, "trace", "traces"),
         (count, failed) => format!(
-            "{}, {} failed",
+            "{}, {} with a failed span",
             format::plural(count, "trace", "traces"),
             format::count(failed)
         ),

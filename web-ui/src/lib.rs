@@ -33,6 +33,7 @@ pub mod headlines;
 pub mod heatmap;
 pub mod interval_axis;
 pub mod json_text;
+pub mod kill;
 pub mod labs;
 pub mod learn;
 pub mod load_form;

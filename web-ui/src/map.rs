@@ -1,11 +1,13 @@
 //! Placement changes on the map: the target of a drop and the resulting placement.
 //!
 //! A move changes only the node of one handler. Not here: its cost (`map/prediction.rs`), the layout, which the server
-//! computes, the history (`map/history.rs`), hidden handlers (`map/find.rs`) and the cut of a ranking (`map/cut.rs`).
+//! computes, the history (`map/history.rs`, `map/past_health.rs`), hidden handlers (`map/find.rs`) and the cut of a
+//! ranking (`map/cut.rs`).
 
 pub mod cut;
 pub mod find;
 pub mod history;
+pub mod past_health;
 pub mod prediction;
 
 use std::collections::BTreeMap;

@@ -279,7 +279,7 @@ fn describes_heatmap_as_text_and_table() {
             },
             HERE
         ),
-        "14:13:23 to 14:13:24, 17.8 ms to 31.6 ms: 1 trace, 1 failed"
+        "14:13:23 to 14:13:24, 17.8 ms to 31.6 ms: 1 trace, 1 with a failed span"
     );
     let slices = table_rows(&heatmap);
     assert_eq!(

@@ -118,6 +118,15 @@ pub fn nodes(history: &History, unix_ms: u64) -> BTreeMap<NodeName, NodeChange> 
     before.map(|event| (event.node.clone(), event.change)).collect()
 }
 
+/// Returns the placement at a moment.
+pub fn placement(history: &History, unix_ms: u64) -> Option<&PlacementSnapshot> {
+    history
+        .places
+        .iter()
+        .rev()
+        .find(|placed| placed.unix_ms <= unix_ms)
+}
+
 /// Returns the calls and the errors per second of each bucket.
 pub fn totals(history: &History) -> Vec<(f64, f64)> {
     let seconds = history.bucket_ms.max(1) as f64 / 1e3;
@@ -162,17 +171,17 @@ pub fn placement_changes(history: &History) -> impl Iterator<Item = &PlacementSn
     })
 }
 
-/// Describes a node event: `process payment stopped unexpectedly: exit code 137`.
+/// Describes a node event: `process payment died: exit code 137`.
 pub fn describe_event(event: &NodeEvent) -> String {
     // A child process has the name of its handler, which is not what starts or ends.
     let node = format!("process {}", event.node);
     match (event.change, &event.reason) {
         (NodeChange::Starting, _) => format!("{node} is starting"),
-        (NodeChange::Ready, _) => format!("{node} is up"),
+        (NodeChange::Ready, _) => format!("{node} is ready"),
         (NodeChange::Draining, _) => format!("{node} is draining"),
-        (NodeChange::Down, Some(reason)) => format!("{node} stopped unexpectedly: {reason}"),
-        (NodeChange::Down, None) => format!("{node} stopped unexpectedly"),
-        (NodeChange::Gone, _) => format!("{node} has ended"),
+        (NodeChange::Down, Some(reason)) => format!("{node} died: {reason}"),
+        (NodeChange::Down, None) => format!("{node} died"),
+        (NodeChange::Gone, _) => format!("{node} ended"),
     }
 }
 
@@ -298,7 +307,7 @@ mod tests {
         );
         assert_eq!(
             describe_event(&history.events[1]),
-            "process cart stopped unexpectedly: exit code 137"
+            "process cart died: exit code 137"
         );
     }
 }

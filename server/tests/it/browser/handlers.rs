@@ -88,11 +88,13 @@ pub(super) async fn replay_call(page: &mut Page) {
     .await;
     page.click(call).await;
     page.wait_for("[data-arguments]").await;
-    cleave::visit(page, "handlers").await;
-    page.click("tr[data-handler='currency'] .row-link").await;
+    page.click("[data-action='other-arguments']").await;
     page.wait_for("main[data-page='handler'] [data-caller]").await;
-    page.select_option("[data-action='function']", "currency.convert")
-        .await;
+    page.wait_until(
+        "the function of the call",
+        "document.querySelector(\"[data-action='function']\").value === 'currency.convert'",
+    )
+    .await;
     page.click("[data-recorded] summary").await;
     page.click("[data-action='take-arguments']").await;
     page.wait_until(

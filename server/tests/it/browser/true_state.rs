@@ -45,7 +45,9 @@ fn pages_stay_true_beside_the_main_path() {
 
         let together = call(&home);
         cancel_zoom(&mut page, &together).await;
+        follow_outcome_of_row(&mut page, &home, &together).await;
         move_by_keyboard(&mut page).await;
+        name_what_a_kill_ends(&mut page).await;
         offer_other_placement(&mut page, &home, &together).await;
         notice_deletions(&mut page, &home, &together).await;
     });
@@ -161,6 +163,31 @@ async fn change_policy_of_edge(page: &mut Page) {
     wait_text(page, &policy, "breaker").await;
     wait_text(page, "[data-policy-text]", "Circuit breaker after").await;
     Gallery::new().take(page, "edges-policy").await;
+}
+
+/// The outcome changes, and the number of spans does not.
+async fn follow_outcome_of_row(page: &mut Page, home: &Home, trace: &str) {
+    let row = format!("tr[data-trace='{trace}']");
+    open(page, "/traces", &row).await;
+    page.mouse("mouseMoved", (1.0, 1.0), 0).await;
+
+    page.evaluate(
+        "void (window.answer = (url, real) => !url.includes('/search?') ? null : real().then(async response =>
+            new Response((await response.text()).replaceAll('\"outcome\":\"succeeded\"', '\"outcome\":\"dead\"'), response)))",
+    )
+    .await;
+    // A new trace lets the page fetch its search again.
+    call(home);
+    page.wait_for(&format!("{row}.failing .row-error")).await;
+    page.evaluate("delete window.answer").await;
+}
+
+async fn name_what_a_kill_ends(page: &mut Page) {
+    let kill = "[data-node='currency'] [data-action='kill']";
+    open(page, "/nodes", kill).await;
+    page.click(kill).await;
+    page.wait_for(".confirm").await;
+    wait_text(page, ".confirm", "Simulates a crash of currency:").await;
 }
 
 async fn move_by_keyboard(page: &mut Page) {

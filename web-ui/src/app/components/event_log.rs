@@ -57,7 +57,7 @@ fn event_label(what: EventKind) -> (&'static str, &'static str) {
         EventKind::NodeStarted => ("state soft", "started"),
         EventKind::NodeReady => ("state ok", "ready"),
         EventKind::NodeDraining => ("state warn", "draining"),
-        EventKind::NodeStopped => ("state soft", "stopped"),
+        EventKind::NodeStopped => ("state soft", "ended"),
         EventKind::NodeDied => ("state bad", "died"),
         EventKind::CertificatesRotated => ("state soft", "renewed"),
         EventKind::HandlerServes => ("state ok", "serving"),

@@ -55,6 +55,7 @@ use crate::app::{api, shell};
 use crate::format;
 use crate::headlines::{self, HealthIssue};
 use crate::map::history::{self, RequestShares};
+use crate::map::past_health;
 use crate::route::{MapUrl, Route};
 
 /// Width until the frame has been measured, in px.
@@ -158,7 +159,7 @@ fn handlers_page(services: ExternalState) -> AnyView {
         {external::section(services)}
         <div class="columns map-foot">
             {footer::recent_traces(live, steps)}
-            <div class="stack">{footer::health_card(live, view.health_issues)} {footer::events(view)}</div>
+            <div class="stack">{footer::health_card(view)} {footer::events(view)}</div>
         </div>
     }
     .into_any()
@@ -187,6 +188,10 @@ impl MapState {
                 .unwrap_or_default(),
         });
         let issues = Memo::new(move |_| {
+            if let Some(at) = at.get() {
+                return history.map_or_default(|history| past_health::issues(history, at));
+            }
+
             let handlers = live.handlers.map_or_default(Clone::clone);
             let nodes = live.nodes.map_or_default(Clone::clone);
             edges.with(|edges| headlines::health_issues(&handlers, &nodes, edges))
@@ -268,10 +273,10 @@ impl MapState {
     fn query(self) -> MapQuery {
         // Uses the start of the placement, so that moving the slider within one placement requests nothing.
         let at_unix_ms = self.shown_unix_ms.get().map(|at| {
-            self.history.map_or(at, |history| {
-                let placed = history.places.iter().rev().find(|placed| placed.unix_ms <= at);
-                placed.map_or(at, |placed| placed.unix_ms)
-            })
+            let began = self
+                .history
+                .and_then(|history| Some(history::placement(history, at)?.unix_ms));
+            began.unwrap_or(at)
         });
         let hidden = self.hidden.with(|hidden| {
             let names: Vec<&str> = hidden.iter().map(HandlerName::as_str).collect();
@@ -361,15 +366,11 @@ fn title(view: MapState) -> String {
 
 fn subtitle(view: MapState) -> String {
     if let Some(at) = view.shown_unix_ms.get() {
-        return view.history.with(|history| {
-let placed = history.ready().and_then(|history| {
-                let places = history.places.iter().rev();
-                places.into_iter().find(|placed| placed.unix_ms <= at)
-            }).map_or_else(String::new, |placed| format!("{} · ", placed.placement));
-            format!(
-                "{placed}10-second figures from that moment. Press L or drag the slider to the right to return to now."
-            )
-        });
+        let placed = view
+            .history
+            .and_then(|history| Some(format!("{} · ", history::placement(history, at)?.placement)));
+        return placed.unwrap_or_default()
+            + "10-second figures from that moment. Press L or drag the slider to the right to return to now.";
     }
     let live = view.live;
     live.placement.with(|placement| {

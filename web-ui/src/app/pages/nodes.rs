@@ -17,7 +17,7 @@ use crate::app::live::{Live, live};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::{api, shell};
 use crate::series::Series;
-use crate::{format, headlines};
+use crate::{format, headlines, kill};
 
 /// Width and height of a chart, in px.
 const CHART_SIZE: (f64, f64) = (160.0, 34.0);
@@ -142,7 +142,7 @@ fn card(live: Live, name: NodeName) -> AnyView {
     };
     let fact = move |name: &'static str, cell: fn(&Node) -> String| badges::fact(name, text(cell));
     let is_home = name == NodeName::home();
-    let actions = (!is_home).then(|| actions(&name));
+    let actions = (!is_home).then(|| actions(&name, handlers));
     view! {
         <section class="card node-card" data-node=name.to_string() data-row="" tabindex="0" aria-label=format!("Node {name}")>
             <div class="card-head"><h2>{name.to_string()}</h2>{state}</div>
@@ -200,7 +200,7 @@ fn chart(
 }
 
 /// Returns the buttons that drain and kill the node. Only killing fails calls; it simulates a crash.
-fn actions(name: &NodeName) -> AnyView {
+fn actions(name: &NodeName, handlers: Memo<Vec<HandlerName>>) -> AnyView {
     let drained = name.clone();
     let killed = name.clone();
     let drain = confirm::button(
@@ -211,12 +211,21 @@ fn actions(name: &NodeName) -> AnyView {
             api::submit(endpoints::DRAIN_NODE.at(&drained), (), error, drop);
         },
     );
-    let kill = confirm::button(
+    let kill = confirm::button_about(
         "Kill",
         "kill",
-        || "Simulates a crash: calls fail until it has restarted.".to_owned(),
-        move |error| {
-            api::submit(endpoints::KILL_NODE.at(&killed), (), error, drop);
+        move |question: confirm::Question<Vec<HandlerName>>| {
+            let named = handlers.get_untracked();
+            question.ask(kill::node_question(&named), named);
+        },
+        move |named, error| {
+            if named == handlers.get_untracked() {
+                api::submit(endpoints::KILL_NODE.at(&killed), (), error, drop);
+            } else {
+                error.set(Some(
+                    "Nothing was done, because the process now runs other handlers.".to_owned(),
+                ));
+            }
         },
     );
     view! { <div class="buttons">{drain}{kill}</div> }.into_any()

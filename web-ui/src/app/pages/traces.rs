@@ -232,7 +232,10 @@ impl TracesState {
     /// which only the server knows whether they match.
     fn add_finished(self, fresh: &[TraceSummary]) {
         let query = self.query.get_untracked();
-        let mut fit = Vec::from_iter(fresh.iter().filter(|trace| matches(&query, trace) != Match::No));
+        // A listed trace can stop matching, such as by a late failure. The refresh then removes its row.
+        let concerns_list =
+            |trace: &&TraceSummary| matches(&query, trace) != Match::No || self.is_listed(trace);
+        let mut fit = Vec::from_iter(fresh.iter().filter(concerns_list));
         if fit.is_empty() || self.list.with_untracked(|list| list.ready().is_none()) {
             return;
         }

@@ -136,8 +136,20 @@ fn function_in_address(handler: HandlerName) -> Address<Option<String>> {
 
 /// Returns the index of a function, or that of the first if this version has none of that name.
 fn index_of(all: &[Callable], name: Option<&str>) -> usize {
-    let index = all.iter().position(|each| Some(each.name.as_str()) == name);
+    let index = name.and_then(|name| {
+        let listed = all.iter().position(|each| each.name == name);
+        listed.or_else(|| all.iter().position(|each| each.has_span_name(name)))
+    });
     index.unwrap_or_default()
+}
+
+impl Callable {
+    /// Returns true for the name by which a trace links to it: `shop:currency/currency.convert`, with any version.
+    fn has_span_name(&self, name: &str) -> bool {
+        name.rsplit_once('.').is_some_and(|(interface, function)| {
+            function == self.function && interface.split('@').next() == self.interface.split('@').next()
+        })
+    }
 }
 
 /// Returns `currency` for `shop:currency/currency@0.1.0`.

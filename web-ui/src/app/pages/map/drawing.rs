@@ -265,11 +265,12 @@ fn entry_mark(view: MapState, name: HandlerName) -> AnyView {
     .into_any()
 }
 
-/// Returns the name of a handler and the number of its replicas.
+/// Returns the name of a handler and the number of its replicas. The history does not have that number.
 fn display_name(view: MapState, name: &HandlerName) -> String {
+    let is_now = view.shown_unix_ms.get().is_none();
     let shown = view.live.handler(name, |handler| match handler.nodes.len() {
-        0 | 1 => handler.display_name().to_owned(),
-        replicas => format!("{} ×{replicas}", handler.display_name()),
+        replicas @ 2.. if is_now => format!("{} ×{replicas}", handler.display_name()),
+        _ => handler.display_name().to_owned(),
     });
     shown.unwrap_or_else(|| name.to_string())
 }

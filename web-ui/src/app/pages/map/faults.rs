@@ -16,6 +16,7 @@ use crate::app::components::text_field::{FormError, error_of, text_field};
 use crate::app::live::Live;
 use crate::app::optional::OptionalSignal;
 use crate::fault_form::{self, FaultEffect, FaultForm, Unit};
+use crate::kill;
 
 /// Handler, caller and replica of a fault.
 type FaultKey = (HandlerName, Option<HandlerName>, Option<NodeName>);
@@ -195,9 +196,14 @@ fn form(live: Live, subject: Subject) -> AnyView {
             })
         })
     };
+    let reach = move || {
+        let kills = matches!(effect.get(), FaultEffect::Kill | FaultEffect::Down);
+        kills.then(|| view! { <p class="small soft load-wide">{move || state.kill_effect()}</p> })
+    };
     view! {
         <form class="load-form" data-form="fault" on:submit=move |event| { event.prevent_default(); state.send() }>
             <label class="load-wide"><span>"Effect"</span><select name="effect" on:change=choose>{options}</select></label>
+            {reach}
             {amount}
             {seconds}
             <p class="buttons load-wide">
@@ -210,6 +216,14 @@ fn form(live: Live, subject: Subject) -> AnyView {
 }
 
 impl FormState {
+    fn kill_effect(self) -> Option<String> {
+        let (Subject::Handler(name) | Subject::Edge(_, name)) = self.subject.get_value();
+        self.live.handlers.and_then(|all| {
+            let killed = all.iter().find(|handler| handler.name == name)?;
+            Some(kill::handler_effect(killed, all))
+        })
+    }
+
     fn send(self) {
         let fault = match self.form.with_untracked(FaultForm::fault) {
             Ok(fault) => fault,

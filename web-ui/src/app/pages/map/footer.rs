@@ -19,8 +19,8 @@ use crate::app::live::{FetchState, Live, fetch_into, fetch_repeatedly, store_res
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::pages::traces::{COLUMNS, summary_row};
 use crate::app::{api, shell, while_shown};
-use crate::headlines::{self, FailurePages, HealthIssue};
-use crate::map::history;
+use crate::headlines::{self, FailurePages};
+use crate::map::{history, past_health};
 use crate::route::Route;
 
 const CONCERNS_INTERVAL: Duration = Duration::from_secs(5);
@@ -69,11 +69,18 @@ pub fn events(view: MapState) -> AnyView {
     .into_any()
 }
 
-/// Returns the list of problems, or the message that there are none.
-pub fn health_card(live: Live, issues: Memo<Vec<HealthIssue>>) -> AnyView {
-    let concerns = poll_concerns(issues);
+/// Returns the list of problems at the shown moment, or the message that there are none.
+pub fn health_card(view: MapState) -> AnyView {
+    let issues = view.health_issues;
+    let concerns = poll_concerns(view);
     let failing = Memo::new(move |_| {
-        live.status.and_then(|status| {
+        if let Some(at) = view.shown_unix_ms.get() {
+            return view
+                .history
+                .and_then(|history| past_health::failing_requests(history, at));
+        }
+
+        view.live.status.and_then(|status| {
             headlines::failing_requests(
                 status.requests_per_s,
                 status.failed_requests_per_s,
@@ -106,8 +113,8 @@ pub fn health_card(live: Live, issues: Memo<Vec<HealthIssue>>) -> AnyView {
     };
     view! {
         <section class="card" aria-live="polite">
-            {move || is_healthy.get().then(|| no_issues(live))}
-            <For each=keys key=Clone::clone children=move |(handler, is_failing)| health_issue(live, issues, handler, is_failing) />
+            {move || is_healthy.get().then(|| no_issues(view))}
+            <For each=keys key=Clone::clone children=move |(handler, is_failing)| health_issue(view, handler, is_failing) />
             {move || failing.get().map(|text| view! {
                 <div class="ailment" data-failing-requests=""><h2 class="bad">"Requests are not served"</h2><p class="small soft">{text}</p></div>
             })}
@@ -117,13 +124,17 @@ pub fn health_card(live: Live, issues: Memo<Vec<HealthIssue>>) -> AnyView {
     .into_any()
 }
 
-/// Follows the list of `cleave status`, without what has an entry with links already.
-fn poll_concerns(issues: Memo<Vec<HealthIssue>>) -> Memo<Vec<Concern>> {
+/// Follows the list of `cleave status`, without what has an entry with links already. It is only about the present.
+fn poll_concerns(view: MapState) -> Memo<Vec<Concern>> {
     let fetched = RwSignal::new(FetchState::Loading);
     let read = move || fetch_into(fetched, endpoints::ATTENTION);
     fetch_repeatedly(read, CONCERNS_INTERVAL);
     Memo::new(move |_| {
-        let issues = issues.get();
+        if view.shown_unix_ms.get().is_some() {
+            return Vec::new();
+        }
+
+        let issues = view.health_issues.get();
         let is_shown = |concern: &Concern| {
             let has_entry = issues.iter().any(|issue| issue.handler.as_str() == concern.name);
             concern.kind == "calls" || (concern.kind == "handler" && has_entry)
@@ -137,22 +148,15 @@ fn poll_concerns(issues: Memo<Vec<HealthIssue>>) -> Memo<Vec<Concern>> {
 }
 
 /// Returns the problem of a handler. Its figures are updated in place.
-fn health_issue(
-    live: Live,
-    issues: Memo<Vec<HealthIssue>>,
-    handler: HandlerName,
-    is_failing: bool,
-) -> AnyView {
+fn health_issue(view: MapState, handler: HandlerName, is_failing: bool) -> AnyView {
+    let issues = view.health_issues;
     let name = handler.to_string();
     let failed = Route::Traces(TraceQuery {
         status: Some("error".to_owned()),
         ..Subject::Handler(handler.clone()).trace_query()
     });
     let callee = handler.clone();
-    let pages = Memo::new(move |_| {
-        live.edges
-            .map_or_default(|all| FailurePages::of(&callee, all.iter()))
-    });
+    let pages = Memo::new(move |_| view.edges.with(|all| FailurePages::of(&callee, all)));
     let traces = move || {
         (is_failing && pages.get().has_traces)
             .then(|| view! { <a class="btn small" href=failed.path()>"Traces with errors"</a> })
@@ -179,11 +183,15 @@ fn health_issue(
 }
 
 /// Returns the message for a system without problems.
-fn no_issues(live: Live) -> AnyView {
+fn no_issues(view: MapState) -> AnyView {
+    let live = view.live;
     let message = Memo::new(move |_| {
-        let known = live
-            .handlers
-            .and_then(|handlers| live.nodes.map(|nodes| headlines::without_issues(handlers, nodes)));
+        let known = match view.shown_unix_ms.get() {
+            Some(_) => view.history.map(|_| past_health::WITHOUT_ISSUES),
+            None => live
+                .handlers
+                .and_then(|handlers| live.nodes.map(|nodes| headlines::without_issues(handlers, nodes))),
+        };
         known.unwrap_or(("Loading", "Loading handlers, nodes and calls …"))
     });
     view! { <h2>{move || message.get().0}</h2><p class="small soft">{move || message.get().1}</p> }.into_any()
@@ -270,8 +278,8 @@ fn trace_rows(list: RwSignal<FetchState<Vec<TraceSummary>>>) -> AnyView {
     });
     let keys = move || list.map_items(|trace| trace.trace_id);
     let row = move |id| {
-        let trace = untrack(|| list.find_item(|trace| trace.trace_id == id));
-        trace.map_or_else(|| ().into_any(), |trace| summary_row(&trace, longest))
+        let trace = Memo::new(move |_| list.find_item(|trace| trace.trace_id == id));
+        summary_row(id, trace, longest)
     };
     let rows = view! { <For each=keys key=|id| *id children=row /> };
     table::table("rows compact", &COLUMNS, rows)

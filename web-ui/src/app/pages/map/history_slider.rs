@@ -166,7 +166,7 @@ fn slider(view: MapState) -> AnyView {
     .into_any()
 }
 
-/// Returns the chart: calls, failed calls, and marks for placement changes and stopped nodes.
+/// Returns the chart: calls, failed calls, and marks for placement changes and processes that died.
 fn curve(history: &History) -> AnyView {
     let totals = history::totals(history);
     let most = totals.iter().map(|(calls, _)| *calls).fold(0.0, f64::max);

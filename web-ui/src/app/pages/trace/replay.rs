@@ -46,7 +46,7 @@ pub fn card(detail: &CallDetail) -> AnyView {
             }
         });
     };
-    let form = Route::Handler(callee).path();
+    let form = Route::Function(callee, span.name.to_string()).path();
     view! {
         <section class="card" data-arguments="">
             <div class="card-head"><h2>"Arguments"</h2>{badges::copy_button(pretty.clone(), "Copy the arguments as JSON")}</div>
@@ -54,7 +54,7 @@ pub fn card(detail: &CallDetail) -> AnyView {
             <p class="buttons">
                 <button class="btn" data-action="again" disabled=waits on:click=act
                     title="Runs the function again with the same arguments">"Call again"</button>
-                <a class="btn" href=form>"Edit arguments first"</a>
+                <a class="btn" data-action="other-arguments" href=form>"Call with other arguments"</a>
             </p>
             <p class="small bad" role="status">{prose::changing(move || error.get())}</p>
         </section>

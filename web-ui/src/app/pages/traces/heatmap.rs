@@ -209,7 +209,7 @@ impl HeatmapView {
             let cell = cursor.and_then(|cell| cell_at(&heatmap, cell)).copied();
             let open = cell.map(|cell| {
                 let href = Route::Trace(cell.exemplar, None).path();
-                let label = if cell.failed > 0 { "Open a failed trace" } else { "Open a trace" };
+                let label = if cell.failed > 0 { "Open one with a failed span" } else { "Open a trace" };
                 view! { <a class="btn tiny" data-action="heat-open" href=href>{label}</a> }
             });
             Some(view! { {narrow}{open} })

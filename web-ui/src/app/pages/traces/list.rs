@@ -4,12 +4,13 @@
 //! also reaches rows that have no element yet. Older traces are fetched before the end is reached.
 
 use cleave_protocol::TraceId;
+use cleave_protocol::api::traces::TraceSummary;
 use leptos::ev;
 use leptos::html;
 use leptos::prelude::*;
 
 use super::TracesState;
-use super::row::{COLUMNS, cells};
+use super::row::{COLUMNS, cells, is_failing};
 use crate::app::components::table::{self, Column};
 use crate::app::live::follow;
 use crate::app::optional::{ListSignal, OptionalSignal};
@@ -30,9 +31,7 @@ const PREFETCH_ROWS: usize = 40;
 #[derive(Debug, Clone, PartialEq)]
 struct VisibleRow {
     index: usize,
-    id: TraceId,
-    /// Changes when the trace grows, so that the row is rebuilt.
-    revision: (u32, u32),
+    trace: TraceSummary,
 }
 
 /// Scroll state and row height.
@@ -81,8 +80,7 @@ pub fn view(traces: TracesState) -> AnyView {
             let rows = list.items().iter().enumerate().take(end).skip(first);
             rows.map(|(index, trace)| VisibleRow {
                 index,
-                id: trace.trace_id,
-                revision: (trace.spans, trace.missing),
+                trace: trace.clone(),
             })
             .collect::<Vec<_>>()
         })
@@ -170,7 +168,7 @@ impl VirtualList {
                 <thead><tr aria-rowindex="1">{table::headers(&columns())}</tr></thead>
                 <tbody node_ref=frame.body>
                     <tr class="gap" aria-hidden="true"><td style:height=before></td></tr>
-                    <For each=move || seen.get() key=|row| (row.id, row.revision) children=move |row| frame.row(&row, seen, longest) />
+                    <For each=move || seen.get() key=|row| row.trace.trace_id children=move |row| frame.row(row.trace.trace_id, seen, longest) />
                     <tr class="gap" aria-hidden="true"><td style:height=after></td></tr>
                 </tbody>
             </table>
@@ -178,31 +176,23 @@ impl VirtualList {
         .into_any()
     }
 
-    fn row(self, row: &VisibleRow, seen: Memo<Vec<VisibleRow>>, longest: Memo<u64>) -> AnyView {
+    fn row(self, id: TraceId, seen: Memo<Vec<VisibleRow>>, longest: Memo<u64>) -> AnyView {
         let traces = self.traces;
-        let id = row.id;
-        let found = traces.list.with_untracked(|list| {
-            let rows = list.ready()?;
-            rows.get(row.index).filter(|trace| trace.trace_id == id).cloned()
-        });
-        let Some(trace) = found else { return ().into_any() };
-        let index = move || {
-            seen.with(|seen| {
-                seen.iter()
-                    .find(|row| row.id == id)
-                    .map(|row| (row.index + 2).to_string())
-            })
-        };
-        let label = format!("Compare {}", trace.name);
-        let inner = cells(&trace, longest);
-        let failing = trace.notable_outcome().is_failure();
+        let is_own = move |row: &&VisibleRow| row.trace.trace_id == id;
+        let trace = Memo::new(move |_| seen.with(|seen| Some(seen.iter().find(is_own)?.trace.clone())));
+        let index = move || seen.with(|seen| Some((seen.iter().find(is_own)?.index + 2).to_string()));
+        let label = move || trace.map(|trace| format!("Compare {}", trace.name));
+        let inner = cells(trace, longest);
+        let failing = move || is_failing(trace);
         let is_chosen = move || {
             traces
                 .selected
                 .with(|chosen| chosen.iter().any(|one| one.id == id))
         };
         let choose = move |event: ev::Event| {
-            traces.toggle_selected(&trace);
+            if let Some(trace) = trace.get_untracked() {
+                traces.toggle_selected(&trace);
+            }
             // Restores the checkbox if the click did not change the selection.
             event_target::<web_sys::HtmlInputElement>(&event).set_checked(is_chosen());
         };

@@ -1,10 +1,12 @@
 //! Table row of a trace.
 
+use cleave_protocol::TraceId;
 use cleave_protocol::api::traces::TraceSummary;
 use leptos::prelude::*;
 
 use crate::app::components::table::Column;
 use crate::app::live::live;
+use crate::app::optional::OptionalSignal;
 use crate::app::shell;
 use crate::format;
 use crate::route::Route;
@@ -55,16 +57,23 @@ pub const COLUMNS: [Column<'static>; 9] = [
 ];
 
 /// Returns a row for short tables.
-pub fn summary_row(trace: &TraceSummary, longest: Memo<u64>) -> AnyView {
-    let failing = trace.notable_outcome().is_failure();
+pub fn summary_row(id: TraceId, trace: Memo<Option<TraceSummary>>, longest: Memo<u64>) -> AnyView {
     view! {
-        <tr class:failing=failing data-trace=trace.trace_id.to_string()>{cells(trace, longest)}</tr>
+        <tr class:failing=move || is_failing(trace) data-trace=id.to_string()>{cells(trace, longest)}</tr>
     }
     .into_any()
 }
 
-/// Returns the cells: start time, name, duration and details.
-pub fn cells(trace: &TraceSummary, longest: Memo<u64>) -> AnyView {
+pub fn is_failing(trace: Memo<Option<TraceSummary>>) -> bool {
+    trace.is_some_and(|trace| trace.notable_outcome().is_failure())
+}
+
+/// Returns the cells: end time, name, duration and details. They follow every change of the summary.
+pub fn cells(trace: Memo<Option<TraceSummary>>, longest: Memo<u64>) -> AnyView {
+    (move || trace.get().map(|trace| cells_of(&trace, longest))).into_any()
+}
+
+fn cells_of(trace: &TraceSummary, longest: Memo<u64>) -> AnyView {
     let length = trace.duration_ns;
     let width = move || {
         format!(

@@ -267,7 +267,7 @@ impl MachineLink {
     pub(super) fn set_lost(&self, reason: &str) {
         let was_up = self.contact.borrow().is_up;
         let was_leaving = self.is_leaving();
-        let reason = if was_leaving { "its agent was stopped" } else { reason };
+        let reason = if was_leaving { "its agent ended" } else { reason };
         let mut state = self.state.lock();
         state.is_prepared = false;
         state.last_error = Some(reason.to_owned());

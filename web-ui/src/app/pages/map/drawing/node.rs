@@ -105,6 +105,6 @@ fn change_label(change: NodeChange) -> &'static str {
         NodeChange::Ready => "ready",
         NodeChange::Draining => "draining",
         NodeChange::Down => "down",
-        NodeChange::Gone => "gone",
+        NodeChange::Gone => "ended",
     }
 }
