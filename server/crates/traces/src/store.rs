@@ -373,6 +373,11 @@ impl Store {
         })
     }
 
+    /// Empties the cache of traces if nothing was written for some time. Returns the time until the next call is due.
+    pub(super) fn expire_cache(&mut self) -> Option<Duration> {
+        self.active.expire(tokio::time::Instant::now())
+    }
+
     /// Makes a checkpoint if the write-ahead log is large enough.
     pub(super) fn checkpoint_if_due(&mut self) -> Result<(), db::Error> {
         let outcome = self.writer.checkpoint_if_due();

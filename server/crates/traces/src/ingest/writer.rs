@@ -105,7 +105,7 @@ enum Wake {
     Flush(Flush),
     Span(Box<Span>),
     Batch(Vec<Span>),
-    /// There is more to delete, a trace may have expired, or a tail-sampling decision is due.
+    /// There is more to delete, a trace or the cache may have expired, or a tail-sampling decision is due.
     Timer,
 }
 
@@ -125,7 +125,8 @@ impl TraceWriter {
                 };
                 let pause = self.until_age_check().min(until_due.unwrap_or(AGE_CHECK_MAX));
                 let until_probe = self.store.until_probe().unwrap_or(AGE_CHECK_MAX);
-                pause.min(until_measured).min(until_probe)
+                let until_expiry = self.store.expire_cache().unwrap_or(AGE_CHECK_MAX);
+                pause.min(until_measured).min(until_probe).min(until_expiry)
             };
             match self.inputs.wake(&cancelled, pause).await {
                 Wake::Ended => break,

@@ -3,8 +3,11 @@
 //!
 //! An evicted trace is loaded from the store when its next span arrives.
 
+use std::time::Duration;
+
 use cleave_protocol::TraceId;
 use rustc_hash::{FxHashMap, FxHashSet};
+use tokio::time::Instant;
 
 use crate::store::id_set::IdSet;
 use crate::store::missing_spans::MissingSpans;
@@ -14,6 +17,9 @@ use crate::store::summary::{SpanFacts, Summary};
 const TRACES_MAX: usize = 4_096;
 /// Maximum number of spans of all cached traces, at about fifteen bytes each. A single trace can exceed it.
 const SPANS_MAX: usize = 4_000_000;
+/// Time without a batch after which all traces are evicted. It is shorter than the life of an idle instance, so that the
+/// process returns the memory of both together.
+const IDLE_FOR_MAX: Duration = Duration::from_secs(20);
 
 /// Blocks with fewer spans are small. A trace that grows by few spans at a time creates many of them.
 const BLOCK_SMALL: u32 = 1_024;
@@ -134,6 +140,8 @@ pub(super) struct ActiveTraces {
     /// Number of spans of all traces at the end of the last batch.
     spans: usize,
     batch: u64,
+    /// Time at which all traces are evicted, unless another batch comes first.
+    expires_at: Option<Instant>,
 }
 
 impl ActiveTraces {
@@ -162,6 +170,7 @@ impl ActiveTraces {
     /// traces until half of it is free.
     pub(super) fn end_batch(&mut self, added_spans: usize) {
         self.batch += 1;
+        self.expires_at = Some(Instant::now() + IDLE_FOR_MAX);
         self.spans += added_spans;
         if self.traces.len() <= TRACES_MAX && self.spans <= SPANS_MAX {
             return;
@@ -190,9 +199,17 @@ impl ActiveTraces {
         }
     }
 
+    /// Evicts all traces if the last batch is too old. Otherwise returns the time until then, if there was a batch.
+    pub(super) fn expire(&mut self, now: Instant) -> Option<Duration> {
+        if self.expires_at? <= now {
+            self.clear();
+        }
+        Some(self.expires_at? - now)
+    }
+
+    /// Evicts all traces, and frees their table.
     pub(super) fn clear(&mut self) {
-        self.traces.clear();
-        self.spans = 0;
+        *self = Self::default();
     }
 }
 
@@ -234,6 +251,19 @@ mod tests {
         }
         open.end_batch(SPANS_MAX + 1);
         assert!(open.contains(TraceId(2)) && !open.contains(TraceId(1)));
+    }
+
+    #[test]
+    fn frees_everything_after_a_time_without_batches() {
+        let mut open = ActiveTraces::default();
+        let before = Instant::now();
+        add(&mut open, 1, 1);
+        open.end_batch(1);
+        let left = open.expire(before).unwrap();
+        assert!(left >= IDLE_FOR_MAX && open.contains(TraceId(1)));
+
+        assert_eq!(open.expire(before + left), None);
+        assert_eq!((open.traces.capacity(), open.spans), (0, 0));
     }
 
     #[test]
