@@ -56,6 +56,7 @@ impl CompileQueue {
         let compiled = tokio::task::spawn_blocking(move || {
             let _permits = permits;
             let compiled = compile();
+            // Another process compiles, but this one has held copies of the component and of its code.
             system().release_memory();
             compiled
         });

@@ -213,7 +213,6 @@ fn engine_config(kind: EngineKind, pooling: bool) -> Config {
             .max_core_instance_size(10 << 20)
             .linear_memory_keep_resident(1 << 20)
             .table_keep_resident(64 << 10)
-            .async_stack_keep_resident(64 << 10)
             .max_unused_warm_slots(64)
             .pagemap_scan(wasmtime::Enabled::Auto);
         config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool));

@@ -19,6 +19,7 @@
 //! - a handler gets its files: `files.rs` for the folders in a component, `host/filesystem.rs` for their use.
 //! - the instances of the parts of a file stay together: `parts.rs`; between processes, `node/src/nodes/file_owners.rs`.
 //! - a span gets a stack, a profile and the spans of the guest: `failure.rs`, `span_details.rs` and `host/otel.rs`.
+//! - memory returns to the system after a peak: `memory_release.rs`.
 //! - an interpreter is compiled only once: `function_cache.rs`.
 //! - the compiler and the parsers are limited: `job.rs`; the budgets are in `engine.rs` and `node/src/screening.rs`.
 //!
@@ -61,6 +62,7 @@ mod long_wait;
 mod maintenance;
 mod markers;
 mod memory_limiter;
+mod memory_release;
 pub mod message_consumer;
 mod parts;
 mod pool;
@@ -440,19 +442,6 @@ impl Runtime {
             replaced.set_replaced();
             self.parts.retire(replaced);
         }
-    }
-
-    /// Returns the memory of undeployed handlers to the system, given their components. Blocks.
-    pub fn release_memory(&self, undeployed: Vec<Arc<Artifact>>) {
-        // A slot of the pool keeps up to 1 MiB for its next instance. Wasmtime no longer knows of these pages once their
-        // component is dropped, so that comes second.
-        let concurrent = self.concurrent.get().map(|concurrent| &concurrent.executor);
-        for executor in concurrent.into_iter().chain([&self.executor]) {
-            executor.engine().release_idle_pool_memory();
-        }
-
-        drop(undeployed);
-        cleave_os::system().release_memory();
     }
 
     /// Replaces the instances of a handler. Active calls finish in the old ones. Returns false if it is not deployed.

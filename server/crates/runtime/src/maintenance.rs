@@ -1,4 +1,4 @@
-//! Background tasks of the runtime: drop idle instances, and create instances before calls need them.
+//! Background tasks of the runtime: drop idle instances, release memory, and create instances before calls need them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,12 +7,13 @@ use cleave_common::shutdown::Tasks;
 
 use super::deployed::Deployed;
 use super::instance::Instance;
+use super::memory_release::ReleaseRule;
 use super::prewarm::PREWARMED_MAX;
 use super::store_state::CallContext;
 use super::{Runtime, shared};
 
 /// The interval between two checks for idle instances.
-const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval between two checks whether another instance waits for a data folder.
 const HANDOVER_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -47,6 +48,7 @@ impl Runtime {
         tasks.spawn("idle-instances", async move {
             let mut interval = tokio::time::interval(MAINTENANCE_INTERVAL);
             interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+            let mut release_rule = ReleaseRule::default();
             loop {
                 tokio::select! {
                     biased;
@@ -54,6 +56,7 @@ impl Runtime {
                     _ = interval.tick() => {
                         runtime.drop_idle(Instant::now());
                         runtime.recorder.report_lost_log_lines();
+                        runtime.release_memory_if_due(&mut release_rule).await;
                     }
                 }
             }
