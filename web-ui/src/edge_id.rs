@@ -98,7 +98,7 @@ pub fn label(name: &EdgeName, known: &[EdgeId]) -> String {
         // Providers are known for interfaces with a version, whichever it is.
         let provider = builtin::provider(&format!("{}@", interface.unversioned()));
         provider
-            .map_or(interface.last_word(), HandlerName::as_str)
+            .map_or_else(|| interface.last_word(), HandlerName::as_str)
             .to_owned()
     } else {
         Vec::from_iter(callees).join(", ")

@@ -191,6 +191,7 @@ pub(crate) fn comparison() -> Report {
         schema: SCHEMA,
         run: None,
         scenario: "shop".to_owned(),
+        scenario_file: None,
         target: "http://127.0.0.1:8080".to_owned(),
         rate_per_s: 150.0,
         arrivals: Arrivals::Poisson,

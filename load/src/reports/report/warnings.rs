@@ -43,7 +43,7 @@ impl Report {
         }
         if let Some(text) = self.changes_text() {
             // A lost lease is the last thing that a run learns about its node.
-            let decisive = self.ended_by().or(self.changes.last());
+            let decisive = self.ended_by().or_else(|| self.changes.last());
             warn(decisive.map_or(Kind::Changed, lease::cause_of), false, text);
         }
         if let Some(text) = other_traffic(&self.placements) {

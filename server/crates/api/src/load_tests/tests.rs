@@ -37,7 +37,7 @@ fn repetition_takes_a_rate_for_the_size() {
     };
     let request = request.with_sizes_for(Some(500.0));
     assert_eq!(
-        super::progress::title(&request, cleave_protocol::api::load_tests::LoadKind::Ranking),
+        progress::title(&request, LoadKind::Ranking),
         "size for the ranking of run 7"
     );
 
