@@ -111,7 +111,9 @@ pub(super) fn handlers(handlers: &[Handler]) -> Table<'_, Handler> {
         .left("STATE", Handler::state_text)
         .left("NODE", |handler| list(&handler.nodes))
         .left("VERSION", |handler| &handler.version)
-        .right("SIZE", |handler| size(handler.size_bytes))
+        .right("SIZE", |handler| {
+            or_dash((!handler.version.is_empty()).then(|| size(handler.size_bytes)))
+        })
         .left("REUSE", |handler| {
             handler.policy.map_or("-", InstancePolicy::as_str)
         })

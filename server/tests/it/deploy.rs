@@ -153,6 +153,7 @@ fn handlers_serve_while_a_large_one_compiles() {
     assert_eq!(home.api.send(Req::get("/readyz")).status.as_u16(), 503);
     assert_eq!(greeting(&home), json!("Hello, Ada!"));
     home.wait_serving("large");
+    home.wait_logged("large serves version");
     let seven: Value = home.call("large", "seven", &json!([])).expect();
     assert_eq!(seven["result"], json!(7));
     wait_for("the node to be ready", || {

@@ -24,7 +24,7 @@ use leptos::task::spawn_local;
 
 use self::canary::Canaries;
 pub use self::control::start_button;
-use super::handlers::{compile_time, instances};
+use super::handlers::{compile_time, file_size, instances};
 use crate::activity::Subject;
 use crate::app::components::activity::activity;
 use crate::app::components::{async_state, badges, event_log, next_steps, prose};
@@ -274,7 +274,7 @@ fn facts(detail: Detail, name: &HandlerName) -> AnyView {
         <dl class="facts card">
             <div><dt>"state"</dt><dd>{state}</dd></div>
             {fact("version", |handler| handler.version.clone())}
-            {fact("size", |handler| format::size(handler.size_bytes))}
+            {fact("size", file_size)}
             {fact("compile time", compile_time)}
             {fact("up since", |handler| handler.since_unix_ms.map_or_else(|| "–".to_owned(), shell::moment))}
             {fact("execution", execution_model)}

@@ -149,7 +149,7 @@ fn row(live: Live, canaries: Canaries, name: HandlerName) -> impl IntoView {
             <td class="wide small">{move || imported.with(|imported| imports(imported))}</td>
             <td class="num">{text(|handler| format::rate(handler.stats.rate_per_s))}</td>
             <td class="num wide">{text(instances)}</td>
-            <td class="num wide">{text(|handler| format::size(handler.size_bytes))}</td>
+            <td class="num wide">{text(file_size)}</td>
             <td class="num wider">{text(compile_time)}</td>
         </tr>
         {move || {
@@ -213,6 +213,15 @@ pub fn instances(handler: &Handler) -> String {
         format::count(stats.instances_busy),
         format::count(stats.instances_idle)
     )
+}
+
+/// Returns the size of the version that serves. A handler has none before its first file is compiled.
+pub fn file_size(handler: &Handler) -> String {
+    if handler.version.is_empty() {
+        "–".to_owned()
+    } else {
+        format::size(handler.size_bytes)
+    }
 }
 
 /// Returns the compile time, or that the compiled code was cached.

@@ -1,6 +1,7 @@
 //! Tells the user where a home node that has started can be reached, and how to reach a new handler.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cleave_common::console::print_line;
@@ -30,7 +31,8 @@ impl Home {
         self.listener_tasks.spawn("browser", opened);
     }
 
-    pub(super) async fn print_addresses(&self) {
+    /// Prints the addresses and the handlers. Returns those that it has named as still compiling.
+    pub(super) async fn print_addresses(&self) -> Vec<HandlerName> {
         print_line(&format!("Cleave   http://{}", self.addresses.ui));
         self.print_access();
         print_line(&format!("ingress  http://{}", self.addresses.ingress));
@@ -55,11 +57,25 @@ impl Home {
                 args::next_steps(&folder).iter().for_each(|line| print_line(line));
             }
         }
-        for name in self.handlers.loading() {
+        let loading = self.handlers.loading();
+        for name in &loading {
             print_line(&format!(
                 "compiling {name}; `cleave handler ls` shows the progress"
             ));
         }
+        loading
+    }
+
+    /// Prints a line in the background when a handler begins to serve. The log says so if it is rejected.
+    pub(super) fn print_when_served(self: &Arc<Self>, name: HandlerName) {
+        let home = Arc::clone(self);
+        let printing = async move {
+            if let Some(handler) = home.wait_until_served(&name).await {
+                print_line(&format!("{name} serves version {}", handler.version));
+            }
+        };
+        let printing = self.listener_tasks.token().run_until_cancelled_owned(printing);
+        self.listener_tasks.spawn("announce", printing);
     }
 
     /// Adds the next steps to a handler that has a version.

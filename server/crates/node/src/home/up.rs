@@ -71,7 +71,9 @@ async fn run(args: UpArgs, temporary: &mut Option<DataDirectory>) -> anyhow::Res
         }
         Standby::Interrupted => return Ok(()),
     };
-    home.print_addresses().await;
+    for name in home.print_addresses().await {
+        home.print_when_served(name);
+    }
     if args.open {
         home.open_browser("");
     }
