@@ -3,11 +3,14 @@
 //! Past states use the same types as the present, so that one page shows both. A moment outside of the hour is moved to
 //! its nearest end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_protocol::api::edges::{Edge, Latency};
 use cleave_protocol::api::history::{EdgeHistory, History, NodeChange, NodeEvent, PlacementSnapshot};
-use cleave_protocol::{ErrorCounts, NodeName, Outcome};
+use cleave_protocol::{ErrorCounts, HandlerName, NodeName, Outcome};
+
+/// Node of the handlers that no node runs, such as rejected ones.
+pub const UNPLACED: &str = "nowhere";
 
 /// How the requests of ten seconds have ended, now or in the past.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -47,15 +50,38 @@ pub fn bucket_start_ms(history: &History, bucket: u32) -> u64 {
     history.first_unix_ms + u64::from(bucket) * history.bucket_ms
 }
 
-/// Returns the edges during a bucket.
-pub fn edges(history: &History, bucket: u32) -> Vec<Edge> {
-    let at = bucket as usize;
+/// Returns the edges of a moment: those that had been called by then, between the handlers that existed.
+pub fn edges(history: &History, unix_ms: u64) -> Vec<Edge> {
+    let Some(at) = bucket(history, unix_ms).map(|bucket| bucket as usize) else {
+        return Vec::new();
+    };
+    let placed = placement(history, unix_ms);
+    let existed = |name: &HandlerName| {
+        name.is_reserved() || placed.is_none_or(|placed| placed.handlers.contains_key(name))
+    };
+    let is_shown = |edge: &&EdgeHistory| {
+        let was_called = edge.calls.iter().take(at + 1).any(|calls| *calls > 0);
+        was_called && existed(&edge.caller) && existed(&edge.callee)
+    };
+
     let seconds = history.bucket_ms as f64 / 1e3;
-    history
-        .edges
-        .iter()
-        .map(|edge| edge_at(edge, at, seconds))
-        .collect()
+    let shown = history.edges.iter().filter(is_shown);
+    shown.map(|edge| edge_at(edge, at, seconds)).collect()
+}
+
+/// Returns the handlers of a moment.
+pub fn handlers(history: &History, unix_ms: u64) -> BTreeSet<HandlerName> {
+    placement(history, unix_ms).map_or_default(|placed| placed.handlers.keys().cloned().collect())
+}
+
+/// Returns the handlers of a moment that were deleted later, even if they are back. The node has released their calls.
+pub fn deleted_since(history: &History, unix_ms: u64) -> BTreeSet<HandlerName> {
+    let mut names = handlers(history, unix_ms);
+    names.retain(|name| {
+        let mut later = history.places.iter().filter(|placed| placed.unix_ms > unix_ms);
+        later.any(|placed| !placed.handlers.contains_key(name))
+    });
+    names
 }
 
 /// Returns the requests in the bucket of a moment.
@@ -71,11 +97,6 @@ pub fn requests(history: &History, unix_ms: u64) -> Option<RequestShares> {
         errors_per_s: all.error_rate_per_s,
         all_per_s: all.rate_per_s,
     })
-}
-
-/// Returns the errors of all edges during a bucket.
-pub fn errors(history: &History, bucket: u32) -> ErrorCounts {
-    history.edges.iter().map(|edge| edge.errors_at(bucket)).sum()
 }
 
 fn edge_at(edge: &EdgeHistory, at: usize, seconds: f64) -> Edge {
@@ -118,13 +139,10 @@ pub fn nodes(history: &History, unix_ms: u64) -> BTreeMap<NodeName, NodeChange> 
     before.map(|event| (event.node.clone(), event.change)).collect()
 }
 
-/// Returns the placement at a moment.
+/// Returns the placement at a moment, or the oldest one if the moment is earlier. The server draws the same one.
 pub fn placement(history: &History, unix_ms: u64) -> Option<&PlacementSnapshot> {
-    history
-        .places
-        .iter()
-        .rev()
-        .find(|placed| placed.unix_ms <= unix_ms)
+    let before = history.places.iter().rfind(|placed| placed.unix_ms <= unix_ms);
+    before.or_else(|| history.places.first())
 }
 
 /// Returns the calls and the errors per second of each bucket.
@@ -166,7 +184,11 @@ pub fn placement_changes(history: &History) -> impl Iterator<Item = &PlacementSn
     let pairs = history.places.iter().zip(history.places.iter().skip(1));
     pairs.filter_map(|(before, after)| {
         let mut handlers = after.handlers.iter();
-        let has_moved = handlers.any(|(name, node)| before.handlers.get(name).is_some_and(|old| old != node));
+        let has_moved = handlers.any(|(name, node)| {
+            let is_move =
+                |old: &NodeName| old != node && old.as_str() != UNPLACED && node.as_str() != UNPLACED;
+            before.handlers.get(name).is_some_and(is_move)
+        });
         (has_moved || before.placement != after.placement).then_some(after)
     })
 }
@@ -188,7 +210,7 @@ pub fn describe_event(event: &NodeEvent) -> String {
 #[cfg(test)]
 mod tests {
     use cleave_protocol::api::history::BucketErrors;
-    use cleave_protocol::{HandlerName, InterfaceName, Transport};
+    use cleave_protocol::{InterfaceName, Transport};
 
     use super::*;
 
@@ -251,20 +273,41 @@ mod tests {
         );
     }
 
+    fn snapshot(unix_ms: u64, placement: &str, handlers: &[(&str, &str)]) -> PlacementSnapshot {
+        let parse =
+            |(name, node): &(&str, &str)| (HandlerName::parse(name).unwrap(), NodeName::parse(node).unwrap());
+        PlacementSnapshot {
+            unix_ms,
+            placement: placement.to_owned(),
+            handlers: handlers.iter().map(parse).collect(),
+        }
+    }
+
     #[test]
-    fn deployment_is_no_change_of_the_placement() {
-        let snapshot = |unix_ms, placement: &str, handlers: &[(&str, &str)]| {
-            let parse = |(name, node): &(&str, &str)| {
-                (HandlerName::parse(name).unwrap(), NodeName::parse(node).unwrap())
-            };
-            PlacementSnapshot {
-                unix_ms,
-                placement: placement.to_owned(),
-                handlers: handlers.iter().map(parse).collect(),
-            }
-        };
+    fn moment_has_only_its_own_handlers() {
+        let (ad, cart, frontend) = (("ad", "home"), ("cart", "home"), ("frontend", "home"));
         let history = History {
             places: vec![
+                snapshot(100_000, "together", &[ad, frontend]),
+                snapshot(105_000, "together", &[cart, frontend]),
+                snapshot(115_000, "together", &[ad, cart, frontend]),
+            ],
+            ..history()
+        };
+
+        assert!(edges(&history, 100_000).is_empty());
+        assert_eq!(edges(&history, 120_000).len(), 1);
+
+        let deleted = Vec::from_iter(deleted_since(&history, 100_000));
+        assert_eq!(deleted, [HandlerName::parse("ad").unwrap()]);
+        assert!(deleted_since(&history, 120_000).is_empty());
+    }
+
+    #[test]
+    fn deployment_is_no_change_of_the_placement() {
+        let history = History {
+            places: vec![
+                snapshot(0, "together", &[("cart", UNPLACED)]),
                 snapshot(1, "together", &[("cart", "home")]),
                 snapshot(2, "together", &[("cart", "home"), ("ad", "home")]),
                 snapshot(3, "groups", &[("cart", "home"), ("ad", "one")]),

@@ -18,7 +18,7 @@ pub const WITHOUT_ISSUES: (&str, &str) = (
 
 /// Returns the problems of handlers and external callees, at most one for each.
 pub fn issues(history: &History, unix_ms: u64) -> Vec<HealthIssue> {
-    let edges = history::bucket(history, unix_ms).map_or_default(|bucket| history::edges(history, bucket));
+    let edges = history::edges(history, unix_ms);
     let mut found = on_down_nodes(history, unix_ms);
 
     let has_box = |name: &&HandlerName| name.is_external() || !name.is_reserved();
@@ -102,7 +102,9 @@ mod tests {
             places: vec![PlacementSnapshot {
                 unix_ms: 0,
                 placement: "groups".to_owned(),
-                handlers: [("cart".parse().unwrap(), "cart".parse().unwrap())].into(),
+                handlers: ["api", "cart"]
+                    .map(|name| (name.parse().unwrap(), name.parse().unwrap()))
+                    .into(),
             }],
             ..History::default()
         }

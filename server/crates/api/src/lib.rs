@@ -55,6 +55,7 @@ mod test_harness;
 mod tests;
 #[cfg(test)]
 mod tls_tests;
+mod topology;
 mod trace_effects;
 mod trace_search;
 mod work_streams;

@@ -73,6 +73,8 @@ pub struct MapState {
     history: RwSignal<FetchState<History>>,
     /// Edges at the selected moment.
     edges: Memo<Vec<Edge>>,
+    /// Handlers of the selected moment that were deleted later.
+    deleted: Memo<BTreeSet<HandlerName>>,
     /// Current pairs of an importing handler and its provider.
     imports: Memo<BTreeSet<(HandlerName, HandlerName)>>,
     costs: RwSignal<FetchState<EdgeCosts>>,
@@ -122,13 +124,6 @@ fn handlers_page(services: ExternalState) -> AnyView {
     let toggle = PlacementToggle::new(live);
     let steps = FirstSteps::start(view, traffic, toggle);
     let is_loading = services.loading();
-    let empty = move || {
-        if is_loading.get() {
-            // External services may still replace the instructions.
-            return async_state::skeleton();
-        }
-        view! { {first_handler(external::invitation())} {files().card(None)} }.into_any()
-    };
     let shown = move || {
         async_state::single(
             view.fetched_layout,
@@ -136,9 +131,21 @@ fn handlers_page(services: ExternalState) -> AnyView {
             move || drawing::drawing(view),
         )
     };
+    let is_past = Memo::new(move |_| view.shown_unix_ms.get().is_some());
+    let empty = move || {
+        if is_past.get() {
+            return shown();
+        }
+        if is_loading.get() {
+            // External services may still replace the instructions.
+            return async_state::skeleton();
+        }
+        view! { {first_handler(external::invitation())} {files().card(None)} }.into_any()
+    };
     view! {
         {badges::page_header(move || title(view), move || subtitle(view), stats(view))}
         {history_slider::forgotten_moment(view)}
+        {history_slider::deleted_handlers(view)}
         <div class="map-controls">
             {placement_toggle::buttons(toggle)} {steps.buttons()} {find_bar::bar(view)} {external::import_button()} {app_link(live)}
         </div>
@@ -183,9 +190,11 @@ impl MapState {
         });
         let edges = Memo::new(move |_| match at.get() {
             None => live.edges.map_or_default(Clone::clone),
-            Some(at) => history
-                .and_then(|history| Some(history::edges(history, history::bucket(history, at)?)))
-                .unwrap_or_default(),
+            Some(at) => history.map_or_default(|history| history::edges(history, at)),
+        });
+        let deleted = Memo::new(move |_| {
+            at.get()
+                .map_or_default(|at| history.map_or_default(|history| history::deleted_since(history, at)))
         });
         let issues = Memo::new(move |_| {
             if let Some(at) = at.get() {
@@ -208,6 +217,7 @@ impl MapState {
             shown_unix_ms: at,
             history,
             edges,
+            deleted,
             imports: Memo::new(move |_| links::imports(live)),
             costs: super::edges::poll_costs(shows_costs),
             canaries: Canaries::poll(),
@@ -228,6 +238,11 @@ impl MapState {
 
     fn is_hidden(self, handler: &HandlerName) -> bool {
         self.hidden.with(|hidden| hidden.contains(handler))
+    }
+
+    /// Returns true if a handler exists now. One of a past moment may not.
+    fn is_deployed(self, handler: &HandlerName) -> bool {
+        self.live.handler(handler, |_| ()).is_some()
     }
 
     /// Requests a new layout when the placement, the edges or the query change.
@@ -271,20 +286,13 @@ impl MapState {
     }
 
     fn query(self) -> MapQuery {
-        // Uses the start of the placement, so that moving the slider within one placement requests nothing.
-        let at_unix_ms = self.shown_unix_ms.get().map(|at| {
-            let began = self
-                .history
-                .and_then(|history| Some(history::placement(history, at)?.unix_ms));
-            began.unwrap_or(at)
-        });
         let hidden = self.hidden.with(|hidden| {
             let names: Vec<&str> = hidden.iter().map(HandlerName::as_str).collect();
             (!names.is_empty()).then(|| names.join(","))
         });
         MapQuery {
             width: layout_width(self.width.get()),
-            at_unix_ms,
+            at_unix_ms: self.shown_unix_ms.get(),
             hidden,
         }
     }
@@ -366,9 +374,14 @@ fn title(view: MapState) -> String {
 
 fn subtitle(view: MapState) -> String {
     if let Some(at) = view.shown_unix_ms.get() {
-        let placed = view
-            .history
-            .and_then(|history| Some(format!("{} · ", history::placement(history, at)?.placement)));
+        let placed = view.history.and_then(|history| {
+            let placed = history::placement(history, at)?;
+            Some(if placed.unix_ms > at {
+                format!("oldest known placement, of {} · ", shell::moment(placed.unix_ms))
+            } else {
+                format!("{} · ", placed.placement)
+            })
+        });
         return placed.unwrap_or_default()
             + "10-second figures from that moment. Press L or drag the slider to the right to return to now.";
     }

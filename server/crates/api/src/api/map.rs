@@ -8,22 +8,20 @@ use std::sync::Arc;
 use axum::Json;
 use cleave_ingress::blocking::run_blocking;
 use cleave_map_layout::{LayoutInput, PlacedHandler};
-use cleave_protocol::api::handlers::Handler;
+use cleave_protocol::HandlerName;
 use cleave_protocol::api::history::{History, HistoryQuery};
 use cleave_protocol::api::map::{
     GRAPH_BOXES_MAX, GRAPH_LINES_MAX, HandlerBox, MapGraph, MapLayout, MapQuery, Rect,
 };
-use cleave_protocol::{HandlerName, NodeName};
 
 use super::extract::{JsonBody, QueryParams, check_range};
 use super::{AppState, JsonResult};
 use crate::ApiError;
-use crate::Context;
+use crate::topology::{HISTORY_MINUTES, Link, Topology};
 
 /// Allowed widths in pixels, from a phone to a video wall.
 const WIDTHS: RangeInclusive<u32> = 200..=8_000;
 const BOX_WIDTHS: RangeInclusive<u32> = 100..=400;
-const MINUTES_MAX: u32 = 60;
 
 pub(super) async fn show(
     app: AppState,
@@ -31,11 +29,17 @@ pub(super) async fn show(
 ) -> JsonResult<Arc<MapLayout>> {
     check_pixels("width", query.width, WIDTHS)?;
     let hidden = parse_names(query.hidden.as_deref().unwrap_or_default())?;
-    let handlers = app.home.handlers();
-    let (hidden, shown): (Vec<_>, Vec<_>) = placed_handlers(&app, &query, &handlers)
-        .into_iter()
-        .partition(|place| hidden.contains(&place.handler));
-    let input = layout_input(&app, &handlers, shown, query.width);
+
+    let past = query.at_unix_ms.and_then(|at| Topology::at(&app, at));
+    let Topology { nodes, links } = past.unwrap_or_else(|| Topology::now(&app));
+    let places = nodes.into_iter().map(|(handler, node)| PlacedHandler {
+        handler,
+        node: Some(node),
+        is_entry: false,
+    });
+    let (hidden, shown): (Vec<_>, Vec<_>) = places.partition(|place| hidden.contains(&place.handler));
+
+    let input = layout_input(shown, links, query.width);
     let layouts = Arc::clone(&app.layouts);
     Ok(Json(
         run_blocking(move || add_hidden(layouts.get_or_compute(input), hidden)).await?,
@@ -127,85 +131,36 @@ pub(super) async fn history(
     app: AppState,
     QueryParams(query): QueryParams<HistoryQuery>,
 ) -> JsonResult<History> {
-    let minutes = query.minutes.unwrap_or(MINUTES_MAX);
-    check_range("minutes", minutes, 1..=MINUTES_MAX)?;
+    let minutes = query.minutes.unwrap_or(HISTORY_MINUTES);
+    check_range("minutes", minutes, 1..=HISTORY_MINUTES)?;
     Ok(Json(app.edges.recent_history(minutes)))
 }
 
-/// Returns the handlers with their nodes, sorted by name. The node is that of the placement, or else the one that serves
-/// the handler.
-fn placed_handlers(context: &Context, query: &MapQuery, handlers: &[Handler]) -> Vec<PlacedHandler> {
-    let past = query.at_unix_ms.and_then(|at| context.edges.placement_at(at));
-    let now = context.placement.status();
-    let mut places: Vec<PlacedHandler> = handlers
-        .iter()
-        .map(|handler| {
-            let placed = match &past {
-                Some(past) => past.handlers.get(&handler.name).cloned(),
-                None => now.handlers.get(&handler.name).and_then(|place| {
-                    let kept = place.is_stopped().then(|| place.desired_node.clone());
-                    place.node.clone().or(kept)
-                }),
-            };
-            let node = placed.or_else(|| handler.nodes.first().cloned());
-            PlacedHandler {
-                node: Some(node.unwrap_or_else(unplaced)),
-                handler: handler.name.clone(),
-                is_entry: false,
-            }
-        })
-        .collect();
-    places.sort_by(|a, b| a.handler.cmp(&b.handler));
-    places.dedup_by(|a, b| a.handler == b.handler);
-    places
-}
-
-/// Adds the external callees of the placed handlers, and the edges between all of them. Imports and granted databases
-/// are edges before the first call.
-fn layout_input(
-    context: &Context,
-    handlers: &[Handler],
-    mut places: Vec<PlacedHandler>,
-    width: u32,
-) -> LayoutInput {
-    let edges = context.edges.snapshot();
-    let from_ingress = edges.iter().filter(|edge| edge.caller == HandlerName::ingress());
-    let entries: BTreeSet<&HandlerName> = from_ingress.map(|edge| &edge.callee).collect();
+/// Adds the external callees of the placed handlers, and the links between all of them.
+fn layout_input(mut places: Vec<PlacedHandler>, mut links: Vec<Link>, width: u32) -> LayoutInput {
+    let from_ingress = links.iter().filter(|link| link.caller == HandlerName::ingress());
+    let entries: BTreeSet<&HandlerName> = from_ingress.map(|link| &link.callee).collect();
     for place in &mut places {
         place.is_entry = entries.contains(&place.handler);
     }
-    let counted = edges
-        .iter()
-        .map(|edge| (&edge.caller, edge.callee.clone(), edge.calls));
-    let mut links = Vec::from_iter(counted);
-    for handler in handlers {
-        links.extend(
-            handler
-                .declared_callees()
-                .map(|callee| (&handler.name, callee, 0)),
-        );
-    }
+
     let shown: BTreeSet<&HandlerName> = places.iter().map(|place| &place.handler).collect();
-    links.retain(|(caller, callee, _)| shown.contains(caller) && *caller != callee);
-    let externals = links.iter().filter(|(_, callee, _)| callee.is_external());
-    places.extend(externals.map(|(_, callee, _)| PlacedHandler {
-        handler: callee.clone(),
+    links.retain(|link| shown.contains(&link.caller) && link.caller != link.callee);
+    let externals = links.iter().filter(|link| link.callee.is_external());
+    places.extend(externals.map(|link| PlacedHandler {
+        handler: link.callee.clone(),
         node: None,
         is_entry: false,
     }));
     places.sort_by(|a, b| a.handler.cmp(&b.handler));
     places.dedup();
+
     let at = |name: &HandlerName| places.binary_search_by(|place| place.handler.cmp(name)).ok();
     let mut calls: BTreeMap<(usize, usize), u64> = BTreeMap::new();
-    for (caller, callee, count) in &links {
-        if let Some(edge) = at(caller).zip(at(callee)) {
-            *calls.entry(edge).or_default() += count;
+    for link in &links {
+        if let Some(edge) = at(&link.caller).zip(at(&link.callee)) {
+            *calls.entry(edge).or_default() += link.calls;
         }
     }
     LayoutInput::new(places, &calls, width)
-}
-
-/// Returns the pseudo node for handlers that no node serves: rejected ones, or those with missing imports.
-fn unplaced() -> NodeName {
-    NodeName::parse("nowhere").expect("a word of letters is a node name")
 }

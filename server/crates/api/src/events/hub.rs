@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::Context;
 use crate::edge_list::edge_list_with;
+use crate::topology::placement_to_record;
 
 /// Maximum number of concurrent event streams.
 pub(super) const STREAMS_MAX: usize = 64;
@@ -129,21 +130,26 @@ impl Hub {
         let mut placement = self.context.placement.changes();
         let mut is_home_open = true;
         let mut is_placement_open = true;
+        // Kept until the next change, because describing all handlers is too expensive for every second.
+        let mut recorded = None;
         loop {
             let kinds: &[SnapshotKind] = tokio::select! {
                 _ = second.tick() => {
                     // Recorded even without subscribers, so that the history is complete.
                     let context = &self.context;
-                    context.edges.record_topology(&context.home.nodes(), &context.placement.status());
+                    let status = recorded.get_or_insert_with(|| placement_to_record(context));
+                    context.edges.record_topology(&context.home.nodes(), status);
                     &SnapshotKind::SMALL
                 }
                 _ = large.tick() => &[SnapshotKind::Handlers],
                 changed = home.changed(), if is_home_open => {
                     is_home_open = changed.is_ok();
+                    recorded = None;
                     &SnapshotKind::AFTER_CHANGE
                 }
                 changed = placement.changed(), if is_placement_open => {
                     is_placement_open = changed.is_ok();
+                    recorded = None;
                     &SnapshotKind::AFTER_CHANGE
                 }
             };

@@ -28,10 +28,11 @@ pub(super) use self::edges::tip;
 use super::links::{drawn_links, handler_caption, links};
 use super::{MapState, faults, is_ingress, menu, placement_change, policies};
 use crate::activity::Subject;
-use crate::app::optional::OptionalSignal;
+use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::pages::handler::canary;
 use crate::format;
 use crate::headlines::HealthIssue;
+use crate::map::history;
 
 pub fn drawing(view: MapState) -> AnyView {
     let frame = NodeRef::<html::Div>::new();
@@ -100,12 +101,20 @@ pub fn drawing(view: MapState) -> AnyView {
 /// Returns the lines between the visible handlers.
 fn edge_layer(view: MapState) -> EdgeLayer {
     let all_links = Memo::new(move |_| {
-        // Nothing is known about the imports at an earlier moment.
-        let imports = match view.shown_unix_ms.get() {
-            None => view.imports.get(),
-            Some(_) => BTreeSet::new(),
+        let (known, imports) = match view.shown_unix_ms.get() {
+            None => {
+                let names = view.live.handlers.map_items(|handler| handler.name.clone());
+                (BTreeSet::from_iter(names), view.imports.get())
+            }
+            // Nothing is known about the imports at an earlier moment.
+            Some(at) => {
+                let names = view
+                    .history
+                    .map_or_default(|history| history::handlers(history, at));
+                (names, BTreeSet::new())
+            }
         };
-        let mut links = view.edges.with(|edges| links(view.live, edges, &imports));
+        let mut links = view.edges.with(|edges| links(view.live, &known, edges, &imports));
         links.retain(|link| !view.is_hidden(&link.from) && !view.is_hidden(&link.to));
         links
     });
@@ -199,6 +208,9 @@ fn handler_box(view: MapState, area: DragArea, name: HandlerName) -> AnyView {
         if let Some(text) = fault.get().or_else(|| policies::ingress_note(view, &wanted)) {
             return Some(text);
         }
+        if view.deleted.with(|deleted| deleted.contains(&wanted)) {
+            return Some(issue.map_or("calls no longer kept".to_owned(), |issue| issue.label.clone()));
+        }
         live.handler(&wanted, |handler| {
             issue.with(|issue| handler_caption(handler, issue.as_ref(), past_rate(view, &wanted)))
         })
@@ -214,6 +226,18 @@ fn handler_box(view: MapState, area: DragArea, name: HandlerName) -> AnyView {
     let has_warning = move || issue.is_some_and(|issue| !issue.is_failing);
     let text = |issue: &HealthIssue| format!("{}: {}", issue.title, issue.sentence);
     let title = move || issue.map(text);
+
+    // A deleted handler has no page and no actions.
+    let wanted = name.clone();
+    let is_deployed = Memo::new(move |_| view.is_deployed(&wanted));
+    let page = format!("/handlers/{name}");
+    let href = move || is_deployed.get().then(|| page.clone());
+    let wanted = name.clone();
+    let actions = move || {
+        is_deployed
+            .get()
+            .then(|| menu::button(view.change.menu, wanted.clone(), wanted.as_str(), at))
+    };
     view! {
         <a
             {..placed(rect)}
@@ -233,7 +257,8 @@ fn handler_box(view: MapState, area: DragArea, name: HandlerName) -> AnyView {
             on:click=move |event| drag.click(&event)
             data-row=""
             data-handler=name.to_string()
-            href=format!("/handlers/{name}")
+            href=href
+            tabindex="0"
             title=title
         >
             <b>{shown}</b>
@@ -241,7 +266,7 @@ fn handler_box(view: MapState, area: DragArea, name: HandlerName) -> AnyView {
             {canary::mark(view.canaries.of(&name))}
             {entry_mark(view, name.clone())}
         </a>
-        {menu::button(view.change.menu, name.clone(), name.as_str(), at)}
+        {actions}
     }
     .into_any()
 }

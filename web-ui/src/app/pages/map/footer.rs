@@ -165,9 +165,13 @@ fn health_issue(view: MapState, handler: HandlerName, is_failing: bool) -> AnyVi
         (is_failing && pages.get().has_queues)
             .then(|| view! { <a class="btn small" href=Route::Queues.path()>"Queues"</a> })
     };
-    let page = (!handler.is_external())
-        .then(|| Route::Handler(handler.clone()).path())
-        .map(|href| view! { <a class="btn small" href=href>"Handler"</a> });
+    let wanted = handler.clone();
+    let has_page = Memo::new(move |_| view.is_deployed(&wanted));
+    let href = Route::Handler(handler.clone()).path();
+    let page = move || {
+        let href = has_page.get().then(|| href.clone())?;
+        Some(view! { <a class="btn small" href=href>"Handler"</a> })
+    };
     let issue =
         Memo::new(move |_| issues.with(|all| all.iter().find(|issue| issue.handler == handler).cloned()));
     let title = move || issue.map(|issue| issue.title.clone());

@@ -2,6 +2,7 @@
 
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::history::{History, NodeChange};
+use cleave_protocol::{ErrorCounts, HandlerName};
 use leptos::prelude::*;
 
 use super::MapState;
@@ -16,18 +17,22 @@ use crate::map::history;
 
 /// Interval between refreshes of the history while live data is shown.
 const REFRESH_INTERVAL: std::time::Duration = std::time::Duration::from_secs(20);
-/// Delay of the refresh after a node changed. By then, its event is recorded.
+/// Delay of the refresh after a node or the list of handlers changed. By then, the change is recorded.
 const NODE_CHANGE_DELAY: std::time::Duration = std::time::Duration::from_millis(1_300);
+/// Maximum number of deleted handlers that the notice names.
+const NAMED_MAX: usize = 8;
 
-/// Fetches the history regularly while live data is shown, and soon after a node changed.
+/// Fetches the history regularly while live data is shown, and soon after a node or the list of handlers changed.
 pub fn poll_history(live: Live, at: RwSignal<Option<u64>>) -> RwSignal<FetchState<History>> {
     let history = RwSignal::new(FetchState::Loading);
     let nodes = Memo::new(move |_| {
         live.nodes
             .map_items(|node| (node.name.clone(), node.incarnation, format!("{:?}", node.state)))
     });
+    let handlers = Memo::new(move |_| live.handlers.map_items(|handler| handler.name.clone()));
     Effect::new(move |before: Option<()>| {
         follow(nodes);
+        follow(handlers);
         live.reconnects.track();
         match before {
             None => fetch_history(history),
@@ -91,19 +96,41 @@ pub fn forgotten_moment(view: MapState) -> AnyView {
     (move || forgotten.get().map(notice)).into_any()
 }
 
-fn shown_period(view: MapState) -> String {
-    let at = view.shown_unix_ms.get();
-    view.history.map_or_default(|history| {
-        let totals = history::totals(history);
-        let Some(bucket) = at.and_then(|at| history::bucket(history, at)) else {
-            return "drag to go back in time".to_owned();
+/// Returns the notice for a moment with handlers that were deleted later.
+pub fn deleted_handlers(view: MapState) -> AnyView {
+    let notice = move || {
+        let deleted = view.deleted.get();
+        let names = Vec::from_iter(deleted.iter().take(NAMED_MAX).map(HandlerName::as_str)).join(", ");
+        let more = match deleted.len().saturating_sub(NAMED_MAX) {
+            0 => String::new(),
+            more => format!(" and {more} more"),
         };
-        let (rate, errors_per_s) = totals.get(bucket as usize).copied().unwrap_or_default();
-        let time = shell::time_of_day(at.unwrap_or_default());
-        let errors: String = history::errors(history, bucket)
+
+        (!deleted.is_empty()).then(|| {
+            async_state::gone(format!(
+                "Deleted since then: {names}{more}. The calls from and to a deleted handler are no longer kept, so the lines and figures lack them."
+            ))
+        })
+    };
+    notice.into_any()
+}
+
+fn shown_period(view: MapState) -> String {
+    let Some(at) = view.shown_unix_ms.get() else {
+        return view
+            .history
+            .map_or_default(|_| "drag to go back in time".to_owned());
+    };
+
+    view.edges.with(|edges| {
+        let rate = edges.iter().fold(0.0, |sum, edge| sum + edge.rate_per_s);
+        let errors_per_s = edges.iter().fold(0.0, |sum, edge| sum + edge.error_rate_per_s);
+        let counts: ErrorCounts = edges.iter().map(|edge| edge.recent_errors).sum();
+        let errors: String = counts
             .rates(errors_per_s)
             .map(|(outcome, per_s)| format!(", {} {}", format::rate(per_s), outcome.label()))
             .collect();
+        let time = shell::time_of_day(at);
         format!(
             "{}, {}{errors}",
             time.split('.').next().unwrap_or_default(),

@@ -9,7 +9,6 @@ use cleave_protocol::{ErrorCounts, HandlerName, Transport};
 use leptos::prelude::*;
 
 use crate::app::live::Live;
-use crate::app::optional::ListSignal;
 use crate::format;
 use crate::headlines::HealthIssue;
 
@@ -158,11 +157,14 @@ pub fn imports(live: Live) -> BTreeSet<(HandlerName, HandlerName)> {
     })
 }
 
-/// Returns the links between the handlers on the map, sorted by caller and callee. `imports` are pairs of handlers that
+/// Returns the links between the `known` handlers, sorted by caller and callee. `imports` are pairs of handlers that
 /// have a link even without calls.
-pub fn links(live: Live, edges: &[Edge], imports: &BTreeSet<(HandlerName, HandlerName)>) -> Vec<MapLink> {
-    let names = live.handlers.map_items(|handler| handler.name.clone());
-    let known = BTreeSet::from_iter(names);
+pub fn links(
+    live: Live,
+    known: &BTreeSet<HandlerName>,
+    edges: &[Edge],
+    imports: &BTreeSet<(HandlerName, HandlerName)>,
+) -> Vec<MapLink> {
     let mut links: BTreeMap<(&HandlerName, &HandlerName), MapLink> = BTreeMap::new();
     for edge in edges {
         let has_box = known.contains(&edge.callee) || edge.callee.is_external();

@@ -10,6 +10,7 @@ use super::{MapState, find_bar, placement_change, side_panel};
 use crate::activity::Subject;
 use crate::app::components::menu::{Kind, Menu};
 use crate::app::optional::OptionalSignal;
+use crate::map::history::UNPLACED;
 use crate::map::{Move, describe_move};
 
 /// Maximum number of nodes in the menu. Dragging reaches all nodes.
@@ -49,8 +50,12 @@ pub fn menu(view: MapState) -> AnyView {
     open.into_any()
 }
 
-/// Returns the possible moves: to a new node, and to each node of another handler.
+/// Returns the possible moves: to a new node, and to each node of another handler. The past cannot be changed.
 fn possible_moves(view: MapState, handler: &HandlerName) -> Vec<(Move, String)> {
+    if view.shown_unix_ms.get().is_some() {
+        return Vec::new();
+    }
+
     let nodes = view.layout.map_or_default(|layout| {
         let Some(own) = layout.handlers.iter().find(|known| known.name == *handler) else {
             return Vec::new();
@@ -69,7 +74,7 @@ fn possible_moves(view: MapState, handler: &HandlerName) -> Vec<(Move, String)> 
             let known = nodes
                 .iter()
                 .any(|(with, node)| with.is_some() && *node == other.node);
-            if other.node != own.node && !known && other.node.as_str() != "nowhere" {
+            if other.node != own.node && !known && other.node.as_str() != UNPLACED {
                 nodes.push((Move::beside(handler, other).target, other.node.clone()));
             }
         }

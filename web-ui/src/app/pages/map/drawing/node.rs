@@ -10,10 +10,8 @@ use super::{node_rect, placed};
 use crate::app::components::badges;
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::format;
-use crate::map::{Move, history};
-
-/// Box of handlers that are on no node, such as rejected ones.
-const UNPLACED: &str = "nowhere";
+use crate::map::Move;
+use crate::map::history::{self, UNPLACED};
 
 pub fn node_box(view: MapState, name: NodeName) -> AnyView {
     let live = view.live;
