@@ -59,6 +59,17 @@ pub struct LabStep {
     pub explanation: &'static str,
 }
 
+impl LabStep {
+    /// Returns true if the step neither starts the participants anew, nor only simulates.
+    pub fn continues_run(&self) -> bool {
+        self.actions.first().is_some_and(|action| match action.effect {
+            LabEffect::Call { function, .. } => !matches!(function, "start" | "simulate"),
+            LabEffect::Violate { .. } => false,
+            LabEffect::Inject { .. } | LabEffect::Resume | LabEffect::CompareOrders => true,
+        })
+    }
+}
+
 /// What the actions of a step have brought about.
 #[derive(Debug, Default)]
 pub struct Run<'a> {
@@ -403,6 +414,14 @@ mod tests {
             );
             assert_eq!(find(lab.id).map(|found| found.title), Some(lab.title));
         }
+    }
+
+    #[test]
+    fn steps_without_a_start_continue_the_run() {
+        let continuing = (1..=9).filter(|number| paxos::LAB.step(*number).unwrap().continues_run());
+
+        assert_eq!(continuing.collect::<Vec<u8>>(), [2, 5]);
+        assert!(LABS.iter().all(|lab| !lab.steps[0].continues_run()));
     }
 
     #[test]

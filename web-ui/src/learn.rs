@@ -1,5 +1,6 @@
 //! Texts of the tour's steps. The actions are in `app/pages/learn`.
 
+use cleave_protocol::api::faults::HandlerFault;
 use cleave_protocol::api::handlers::Handler;
 
 use crate::format;
@@ -27,6 +28,31 @@ pub struct TutorialStep {
     pub hint: &'static str,
     /// Handlers that must be running.
     pub required_handlers: &'static [&'static str],
+    /// True if its action replaces the whole placement.
+    pub sets_placement: bool,
+}
+
+impl TutorialStep {
+    /// Says in which placement the step runs, and what becomes of the user's.
+    pub fn placement_note(&self) -> &'static str {
+        if self.sets_placement {
+            "This step replaces the whole placement, including replicas and network settings. Your own returns when \
+             you undo the changes or leave the tour."
+        } else {
+            "This step runs in the current placement: your own, or the one that another step has set."
+        }
+    }
+
+    /// Returns true if an injected fault concerns the calls of this step to a handler. It would falsify the result.
+    pub fn is_disturbed(&self, handler: &str, faults: &[HandlerFault]) -> bool {
+        let mut own = faults.iter().filter(|fault| fault.handler.as_str() == handler);
+        own.any(|fault| {
+            let caller = fault.caller.as_ref();
+            caller.is_none_or(|caller| {
+                caller.is_reserved() || self.required_handlers.contains(&caller.as_str())
+            })
+        })
+    }
 }
 
 const RECOMMENDATION_HANDLERS: &[&str] = &["recommendation", "catalog"];
@@ -48,6 +74,7 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
         action: "Make the call",
         hint: "The steps add up to the caller's wait. Nothing is hidden.",
         required_handlers: RECOMMENDATION_HANDLERS,
+        sets_placement: false,
     },
     TutorialStep {
         title: "Together or apart: the same call",
@@ -60,43 +87,48 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
         hint: "Both calls have the same nine steps. Together, steps 3 and 8 stay in the process; apart, they cross the \
                network.",
         required_handlers: RECOMMENDATION_HANDLERS,
+        sets_placement: true,
     },
     TutorialStep {
         title: "Split one service off",
         paragraphs: &[
             "Splitting a system is rarely all or nothing. One module that changes often, or needs more room, goes \
              first.",
-            "The button moves the catalog alone into a process of its own, while everything else stays where it is. No call \
+            "The button puts all handlers into one process, and then moves the catalog alone into another. No call \
              fails during the switch: the new process is ready before the old one stops.",
         ],
         action: "Split the catalog off",
-        hint: "One edge now crosses between processes. On the map it is dashed.",
+        hint: "The edges to the catalog cross between processes. On the map they are dashed.",
         required_handlers: RECOMMENDATION_HANDLERS,
+        sets_placement: true,
     },
     TutorialStep {
         title: "Kill a service",
         paragraphs: &[
             "A call within a process cannot lose its callee. A call between processes can, at any moment, and the caller \
              must know what to do then.",
-            "The button splits the catalog off and kills its process, as a crash would. Calls fail until it restarts \
-             automatically. Other handlers, such as currency, still respond.",
+            "The button puts all handlers but the catalog into one process, and kills the catalog's, as a crash would. \
+             Calls fail until it restarts automatically. Other handlers, such as currency, still respond.",
         ],
         action: "Kill the catalog",
         hint: "The price of the crash is the time during which calls failed. In one process, the whole shop would \
          have gone down.",
         required_handlers: &["catalog", "currency"],
+        sets_placement: true,
     },
     TutorialStep {
         title: "A queue absorbs a spike",
         paragraphs: &[
             "If the caller needs no response, a queue lets it continue immediately: the message is safe on disk and is \
              processed later, at the worker's pace.",
-            "The button slows down the connection to the email handler and places twenty orders at once. The emails \
-             pile up; customers do not wait for them.",
+            "The button queues the emails, and moves their handler behind a slow connection, with all others in one \
+             process. Then five customers at once place four orders each. The emails pile up; customers do not wait \
+             for them.",
         ],
         action: "Place twenty orders",
         hint: "The line shows the queue depth. The spike is stored instead of slowing customers down.",
         required_handlers: CHECKOUT_HANDLERS,
+        sets_placement: true,
     },
     TutorialStep {
         title: "Try again, then give up",
@@ -104,46 +136,52 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
             "What fails may work a moment later, so a message is tried again, after a growing backoff. A message that \
              can never succeed must not be retried forever: after the last attempt it is dead and waits for an \
              operator in the dead-letter queue.",
-            "The button places an order with an invalid email address.",
+            "The button queues the emails until the tour ends, and places an order with an invalid email address.",
         ],
         action: "Send to a bad address",
         hint: "The order went through all the same. The dead message keeps its arguments and its last error, and can \
          be retried. It is deleted when you leave the tour.",
         required_handlers: CHECKOUT_HANDLERS,
+        sets_placement: false,
     },
     TutorialStep {
         title: "Follow a request through a queue",
         paragraphs: &[
             "A trace follows one request through everything it triggers. With a queue, the request ends before the \
              work does, so there are two traces, joined by a link.",
-            "The button pauses the queue for a second, as a busy worker would, and places an order meanwhile.",
+            "The button queues the emails until the tour ends. It pauses the queue, as a busy worker would, places an \
+             order, and resumes a second later.",
         ],
         action: "Place and follow an order",
         hint: "No handler's code accounts for the wait in between. Without the link you would not see it.",
         required_handlers: CHECKOUT_HANDLERS,
+        sets_placement: false,
     },
     TutorialStep {
         title: "Distance is a parameter",
         paragraphs: &[
             "Two processes on one machine are close. Two machines in one room are further apart, two continents much \
              further. Distance is added to every call that crosses, in both directions.",
-            "The button gives the edge from the recommendation to the catalog 20 ms each way, and calls again.",
+            "The button puts all handlers but the catalog into one process, and calls. Then it gives the edge from the \
+             recommendation to the catalog 20 ms each way, and calls again.",
         ],
         action: "Add 20 ms",
         hint: "Steps 3 and 8 have the delay, once in each direction. In a chain of calls the delays add up.",
         required_handlers: RECOMMENDATION_HANDLERS,
+        sets_placement: true,
     },
     TutorialStep {
         title: "What a split costs",
         paragraphs: &[
             "What did splitting cost? The callee's own work would be there anyway. The rest (encoding, transit and \
              decoding) is the cost of the split.",
-            "The button places an order with every handler in its own process, and adds up how much of it was work \
-             and how much was overhead.",
+            "The button gives every handler its own process, and places eight orders. It adds up how much of the last \
+             five was work and how much was overhead.",
         ],
         action: "Add up the cost",
         hint: "Merge the handlers with the largest share first, or call them less often.",
         required_handlers: CHECKOUT_HANDLERS,
+        sets_placement: true,
     },
     TutorialStep {
         title: "Binary RPC, gRPC or JSON",
@@ -152,12 +190,13 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
              to each field, so old clients can skip new fields, and compresses its headers. JSON over HTTP/1.1 spells \
              out every name and header, so any program or person can read it.",
             "The button asks the catalog for the same product in all three ways. A browser cannot send gRPC, so the node \
-             makes the calls.",
+             makes the calls. All handlers share one process, which only the catalog leaves for binary RPC.",
         ],
         action: "Call in three ways",
         hint: "Compare each payload with its size with headers. The times are those of this machine and of Cleave's \
          implementations; they do not rank the protocols.",
         required_handlers: &["catalog"],
+        sets_placement: true,
     },
 ];
 
@@ -194,6 +233,8 @@ pub fn next_step(done: &[u8]) -> u8 {
 pub enum Obstacle {
     NotDeployed,
     Stopped,
+    /// An injected fault concerns its calls.
+    Faulty,
     /// It is loading, its file was rejected, or its node is down.
     NotRunning,
 }
@@ -214,6 +255,7 @@ impl Obstacle {
         let state = match self {
             Self::NotDeployed => "not deployed",
             Self::Stopped => "stopped",
+            Self::Faulty => "affected by an injected fault",
             Self::NotRunning => "not running",
         };
         format!("{} {verb} {state}", format::list(names))
@@ -258,6 +300,35 @@ mod tests {
         assert_eq!(step(0), None);
         assert_eq!(step(1).unwrap().title, "A call takes nine steps");
         assert_eq!(step(11), None);
+    }
+
+    #[test]
+    fn steps_that_move_handlers_say_that_the_own_placement_returns() {
+        let says_so = |number: &u8| {
+            step(*number)
+                .unwrap()
+                .placement_note()
+                .contains("Your own returns")
+        };
+        let numbers: Vec<u8> = (1..=STEPS_MAX).filter(says_so).collect();
+
+        assert_eq!(numbers, [2, 3, 4, 5, 8, 9, 10]);
+    }
+
+    #[test]
+    fn only_faults_of_its_own_calls_disturb_a_step() {
+        let disturbs = |handler: &str, caller: Option<&str>| {
+            let fault = HandlerFault {
+                handler: handler.parse().unwrap(),
+                caller: caller.map(|name| name.parse().unwrap()),
+                replica: None,
+                fault: cleave_protocol::api::faults::Fault::default(),
+            };
+            step(1).unwrap().is_disturbed("catalog", &[fault])
+        };
+
+        assert!(disturbs("catalog", None) && disturbs("catalog", Some("recommendation")));
+        assert!(!disturbs("cart", None) && !disturbs("catalog", Some("frontend")));
     }
 
     #[test]

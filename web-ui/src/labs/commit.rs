@@ -301,7 +301,7 @@ fn services(run: &Run<'_>) -> String {
 fn commitment(run: &Run<'_>) -> Verdict {
     if cancelled(run.now) > 0 {
         return Verdict::missed(
-            "The order was aborted, because a service did not vote in time.",
+            "The order was aborted, because a service did not vote yes in time.",
             0,
         );
     }
@@ -329,7 +329,7 @@ fn blocking(run: &Run<'_>) -> Verdict {
 fn lock_conflict(run: &Run<'_>) -> Verdict {
     if !are_locked(run.before) || !are_locked(run.now) {
         return Verdict::missed(
-            "The services were not locked: a coordinator returns after five minutes.",
+            "The services were not locked. Step 2 locks them, for at most five minutes.",
             1,
         );
     }

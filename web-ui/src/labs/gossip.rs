@@ -186,6 +186,16 @@ fn answering(participants: &[Participant]) -> impl Iterator<Item = &Participant>
     participants.iter().filter(|participant| participant.is_answering)
 }
 
+/// Names those who answer: `all 50 participants`, or `45 of 50 participants`.
+fn describe_answering(participants: &[Participant]) -> String {
+    let (running, size) = (answering(participants).count(), participants.len());
+    if running == size {
+        format!("all {size} participants")
+    } else {
+        format!("{running} of {size} participants")
+    }
+}
+
 /// A rumour as a participant reports it: `rumour 3: after 4.2 rounds, 2 peers, 50 % lost`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Rumour {
@@ -243,10 +253,8 @@ fn first_rumour(run: &Run<'_>) -> Verdict {
         ..*run
     };
     rounds(&run, 1, 0).map_or(Verdict::Waiting, |rounds| {
-        let size = answering(run.now).count();
-        Verdict::Shown(format!(
-            "The rumour reached all {size} participants in {rounds:.1} rounds."
-        ))
+        let reached = describe_answering(run.now);
+        Verdict::Shown(format!("The rumour reached {reached} in {rounds:.1} rounds."))
     })
 }
 
@@ -264,9 +272,9 @@ fn more_peers(run: &Run<'_>) -> Verdict {
 
 fn lossy_rumour(run: &Run<'_>) -> Verdict {
     rounds(run, 2, 50).map_or(Verdict::Waiting, |rounds| {
-        let size = answering(run.now).count();
+        let reached = describe_answering(run.now);
         Verdict::Shown(format!(
-            "Although half of the messages got lost, all {size} participants knew the rumour after {rounds:.1} rounds."
+            "Although half of the messages got lost, {reached} knew the rumour after {rounds:.1} rounds."
         ))
     })
 }
@@ -377,6 +385,16 @@ mod tests {
         assert_eq!(check(&[], participant(&[two], 0)), "waiting");
         assert_eq!(check(&[], participant(&[two, slow], 0)), "repeat 0");
         assert_eq!(verdict(&STEPS[5], &both, &both), "repeat 1");
+    }
+
+    #[test]
+    fn rumour_does_not_reach_all_while_one_is_silent() {
+        let knowing = participant(&[(1, "after 2.0 rounds, 1 peers, 0 % lost")], 0);
+
+        assert_eq!(
+            verdict(&STEPS[0], &[], &[knowing, Participant::default()]),
+            "The rumour reached 1 of 2 participants in 2.0 rounds."
+        );
     }
 
     #[test]

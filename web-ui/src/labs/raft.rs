@@ -147,7 +147,7 @@ const STEPS: &[LabStep] = &[
         goal: "Wait until all participants have the same log and the same leader.",
         check: claims::replacement,
         explanation: "The former leader heard of a later term, and became a follower. AppendEntries then brought an entry of \
-                      another term for the same place, so it dropped its own. No promise is broken: “coffee” was never \
+                      another term for the same place, so it dropped its own. No promise is broken: that entry was never \
                       committed.",
     },
     LabStep {

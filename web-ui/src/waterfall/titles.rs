@@ -23,6 +23,26 @@ pub fn trace_title(summary: &TraceSummary) -> String {
     }
 }
 
+/// Returns the status of a trace's HTTP response or, without one, the outcome of its request.
+pub fn trace_status(summary: &TraceSummary) -> String {
+    match summary.http_status {
+        Some(status) => status.to_string(),
+        // The span that has the outcome can be among the missing ones.
+        None if summary.outcome.is_success() && summary.missing > 0 => "not known".to_owned(),
+        None => summary.outcome.label().to_owned(),
+    }
+}
+
+/// Returns the size of a trace: `4 spans in 3 rows`. The spans of caller and callee share a row.
+pub fn trace_size(spans: u64, rows: u64) -> String {
+    let size = format::plural(spans, "span", "spans");
+    if rows == spans {
+        size
+    } else {
+        format!("{size} in {}", format::plural(rows, "row", "rows"))
+    }
+}
+
 /// Returns what became of the messages of a request: `Everything finished after 240 ms; the queues delivered 46.3 ms
 /// later`.
 pub fn path_title(path: &TracePath) -> String {
@@ -108,6 +128,31 @@ mod tests {
             trace_title(&bad_gateway),
             "POST /cart/checkout returned 502 after 9.42 ms"
         );
+    }
+
+    #[test]
+    fn status_is_the_outcome_without_an_http_response() {
+        let status = |http_status, missing, error| {
+            trace_status(&TraceSummary {
+                http_status,
+                missing,
+                ..summary(0, error)
+            })
+        };
+
+        assert_eq!(status(Some(502), 0, Some("x")), "502");
+        assert_eq!(status(None, 1, Some("x")), "failed");
+        assert_eq!(status(None, 0, None), "succeeded");
+        assert_eq!(status(None, 1, None), "not known");
+    }
+
+    #[test]
+    fn size_names_the_rows_if_they_differ_from_the_spans() {
+        assert_eq!(
+            trace_size(4, 3),
+            format!("{} in {}", trace_size(4, 4), format::plural(3, "row", "rows"))
+        );
+        assert!(!trace_size(4, 4).contains("row"));
     }
 
     #[test]

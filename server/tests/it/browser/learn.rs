@@ -81,6 +81,10 @@ async fn check_claim(page: &mut Page, step: u8) {
         }
         3 => {
             headline.ends_with("over quic.")
+                && page
+                    .text("[data-note='placement']")
+                    .await
+                    .contains("Your own returns")
                 && shown(page, "failed during the switch").await.starts_with("0 of")
         }
         4 => {

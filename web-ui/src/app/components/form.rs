@@ -98,7 +98,7 @@ fn field_id(pointer: &str) -> String {
 
 fn field(form: Form, ty: &WitType, at: &str, name: &str, docs: Option<&str>) -> AnyView {
     let id = field_id(at);
-    let docs = docs.map(|docs| view! { <span class="small soft field-docs">{docs.to_owned()}</span> });
+    let docs = docs.map(|docs| view! { <span class="small soft field-docs">{prose::with_code(docs)}</span> });
     let inside = input_field(form, ty, at, name);
     let name = name.to_owned();
     let word = ty.type_name();

@@ -7,10 +7,11 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use crate::app::api::{self, problem_text};
-use crate::app::components::async_state;
+use crate::app::components::{async_state, prose};
 use crate::app::lesson::Lesson;
 use crate::app::live::{fetch_on_connect, live, on_restart};
 use crate::app::optional::{ListSignal, OptionalSignal};
+use crate::format;
 
 #[derive(Clone, Copy)]
 pub struct Deployment {
@@ -21,6 +22,8 @@ pub struct Deployment {
     handlers: RwSignal<Option<Vec<HandlerName>>>,
     /// Number of them that serve.
     serving: Memo<usize>,
+    /// Number of them that are not deployed.
+    missing: Memo<usize>,
     /// True from the request to deploy them until all of them serve.
     is_requested: RwSignal<bool>,
     error: RwSignal<Option<String>>,
@@ -48,6 +51,15 @@ impl Deployment {
                     .count()
             })
         });
+        let missing = Memo::new(move |_| {
+            let names = handlers.get().unwrap_or_default();
+            deployed.map_or(0, |all| {
+                names
+                    .iter()
+                    .filter(|name| all.iter().all(|one| one.name != **name))
+                    .count()
+            })
+        });
         let is_requested = RwSignal::new(false);
         on_restart(move || is_requested.set(false));
         let deployment = Self {
@@ -55,6 +67,7 @@ impl Deployment {
             lesson,
             handlers,
             serving,
+            missing,
             is_requested,
             error: RwSignal::new(None),
         };
@@ -77,6 +90,10 @@ impl Deployment {
 
     pub fn is_running(self) -> bool {
         self.serving.get() > 0
+    }
+
+    pub fn is_incomplete(self) -> bool {
+        self.missing.get() > 0
     }
 
     /// Returns true until all requested participants serve. A lab must not begin with some of them.
@@ -117,8 +134,9 @@ impl Deployment {
             let progress = move || format!(" {} of {size} participants run …", self.serving.get());
             view! { <p class="soft" role="status"><span class="pulse" aria-hidden="true"></span>{progress}</p> }.into_any()
         } else if size > 0 {
+            let added = format::plural(self.missing.get() as u64, "handler", "handlers");
             view! {
-                <p class="soft">{format!("It adds {size} handlers to this demo, until you leave by the menu or close the tab.")}</p>
+                <p class="soft">{format!("It adds {added} to this demo, until you leave by the menu or close the tab.")}</p>
                 <p><button class="btn go" data-action="deploy-lab" on:click=move |_| self.request(true)>{label}</button></p>
             }
             .into_any()
@@ -136,7 +154,7 @@ impl Deployment {
     pub fn controls(self) -> AnyView {
         let is_hidden = move || !self.is_running() || self.is_starting();
         view! {
-            {move || self.error.get().map(|text| view! { <span class="bad" role="alert">{text}</span> })}
+            {move || self.error.get().map(|text| view! { <span class="bad" role="alert">{prose::with_code(&text)}</span> })}
             <Show when=move || !is_hidden()>
                 <button class="btn" data-action="delete-lab" on:click=move |_| self.request(false)>"Remove its handlers"</button>
             </Show>

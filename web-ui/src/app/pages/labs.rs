@@ -15,13 +15,14 @@ use self::picture::Player;
 use crate::app::browser_storage::{store, stored};
 use crate::app::components::lab_deployment::Deployment;
 use crate::app::components::table::{self, Column};
-use crate::app::components::{async_state, badges, step_list};
+use crate::app::components::{async_state, badges, prose, step_list};
 use crate::app::lesson::Lesson;
 use crate::app::live::{FetchState, Live, live};
 use crate::app::optional::ListSignal;
 use crate::app::shell;
 use crate::app::waiting::{TIMEOUT_MS, sleep};
 use crate::labs::{self, Action, END_FAULTS, LABS, Lab, LabStep, Participant, Run, Verdict};
+use crate::learn::Obstacle;
 use crate::route::Route;
 
 const COLUMNS: [Column<'static>; 2] = [
@@ -32,6 +33,8 @@ const COLUMNS: [Column<'static>; 2] = [
     ),
     Column::new("correct", "", "What holds instead."),
 ];
+
+const CONTINUES_RUN: &str = "This step continues from the state that the previous step leaves.";
 
 const DONE_KEY: &str = "cleave.labs.done";
 /// Pause between two checks of the claim of a step, in ms.
@@ -124,7 +127,6 @@ pub fn page(id: &str, number: Option<u8>) -> AnyView {
     };
     participants::poll(lab, participants);
     let deployment = Deployment::new(lab.id, Lesson::Labs);
-    let handlers = live().handlers;
     // The states change all the time, and the buttons must stay.
     let is_empty = Memo::new(move |_| page.participants.with(Vec::is_empty));
     Effect::new(move |was_empty: Option<bool>| {
@@ -134,15 +136,6 @@ pub fn page(id: &str, number: Option<u8>) -> AnyView {
         }
         is_empty
     });
-    let buttons = move || {
-        if !is_empty.get() && !deployment.is_starting() {
-            page.buttons()
-        } else if handlers.with(FetchState::is_loading) {
-            async_state::skeleton()
-        } else {
-            deployment.offer()
-        }
-    };
     let paragraphs = step
         .paragraphs
         .iter()
@@ -162,7 +155,8 @@ pub fn page(id: &str, number: Option<u8>) -> AnyView {
                 {step_list::list(titles, number, route, is_done)}
                 <section class="card" data-step=number.to_string() aria-label=step.title>
                     {paragraphs.collect_view()}
-                    {buttons}
+                    {step.continues_run().then(|| view! { <p class="lesson-words soft">{CONTINUES_RUN}</p> })}
+                    {buttons_or_remedy(page, deployment, is_empty)}
                     <div class="proof" aria-live="polite">{move || page.conclusion()}{move || page.result()}</div>
                     {step_list::links(number, |number| lab.step(number).map(|step| step.title), route)}
                 </section>
@@ -172,6 +166,37 @@ pub fn page(id: &str, number: Option<u8>) -> AnyView {
             {participants::changes(participants)}
         </div>
     }
+    .into_any()
+}
+
+/// Returns the buttons of a step, or what must be done first. The texts count on all participants.
+fn buttons_or_remedy(page: StepPage, deployment: Deployment, is_empty: Memo<bool>) -> AnyView {
+    let handlers = page.live.handlers;
+    let stopped = Memo::new(move |_| {
+        handlers.with(|list| {
+            let all = list.items().iter();
+            let stopped = all.filter(|one| one.stopped && participants::role(page.lab, one).is_some());
+            stopped.map(|one| one.name.to_string()).collect::<Vec<_>>()
+        })
+    });
+
+    (move || {
+        let stopped = stopped.get();
+        if !stopped.is_empty() {
+            let names: Vec<&str> = stopped.iter().map(String::as_str).collect();
+            super::learn::obstacle_view(Obstacle::Stopped, &names)
+        } else if is_empty.get() || deployment.is_starting() {
+            if handlers.with(FetchState::is_loading) {
+                async_state::skeleton()
+            } else {
+                deployment.offer()
+            }
+        } else if deployment.is_incomplete() {
+            deployment.offer_as("Participants of this lab are missing", "Add them")
+        } else {
+            page.buttons()
+        }
+    })
     .into_any()
 }
 
@@ -338,7 +363,8 @@ impl StepPage {
                     .into_any()
             }
             ActionState::Failed(text) => {
-                view! { <p class="bad" role="alert" data-proof="failed">{text}</p> }.into_any()
+                view! { <p class="bad" role="alert" data-proof="failed">{prose::with_code(&text)}</p> }
+                    .into_any()
             }
             ActionState::Done(result) => result.view(),
         }

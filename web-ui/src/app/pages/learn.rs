@@ -16,7 +16,7 @@ use leptos::task::spawn_local;
 
 use self::result::StepResult;
 use crate::app::browser_storage::{store, stored};
-use crate::app::components::{async_state, badges, step_list};
+use crate::app::components::{async_state, badges, prose, step_list};
 use crate::app::lesson::Lesson;
 use crate::app::live::live;
 use crate::app::optional::OptionalSignal;
@@ -70,6 +70,7 @@ pub fn page(number: Option<u8>) -> AnyView {
             {step_list::list(titles, number, route, is_done)}
             <section class="card lesson-card" data-step=number.to_string() aria-label=step.title>
                 {step.paragraphs.iter().map(|text| view! { <p class="lesson-words">{*text}</p> }).collect_view()}
+                <p class="lesson-words soft" data-note="placement">{step.placement_note()}</p>
                 {action_button(tutorial, step)}
                 <div class="proof" aria-live="polite">{ended_notice(tutorial)}{move || state_view(tutorial, step)}</div>
                 {step_list::links(number, |number| learn::step(number).map(|step| step.title), route)}
@@ -84,8 +85,13 @@ fn action_button(tutorial: Tutorial, step: &'static TutorialStep) -> AnyView {
     let live = live();
     // `None` until the handlers are known.
     let obstacle = Memo::new(move |_| {
-        live.handlers
-            .map(|all| learn::first_obstacle(step, |name| Obstacle::of(name, all)))
+        let faults = live.faults.map_or_default(Clone::clone);
+        live.handlers.map(|all| {
+            learn::first_obstacle(step, |name| {
+                let fault = step.is_disturbed(name, &faults).then_some(Obstacle::Faulty);
+                Obstacle::of(name, all).into_iter().chain(fault).min()
+            })
+        })
     });
     let is_busy = move || {
         tutorial
@@ -106,7 +112,7 @@ fn action_button(tutorial: Tutorial, step: &'static TutorialStep) -> AnyView {
 }
 
 /// Says why a step cannot run, and offers the remedy.
-fn obstacle_view(obstacle: Obstacle, names: &[&str]) -> AnyView {
+pub(super) fn obstacle_view(obstacle: Obstacle, names: &[&str]) -> AnyView {
     let cause = obstacle.describe(names);
     if obstacle == Obstacle::NotDeployed {
         return view! {
@@ -120,10 +126,12 @@ fn obstacle_view(obstacle: Obstacle, names: &[&str]) -> AnyView {
     }
 
     let is_stopped = obstacle == Obstacle::Stopped;
-    let advice = if is_stopped {
-        "This step can run after the start."
-    } else {
-        "This step must wait. The page of a handler shows its state."
+    let advice = match obstacle {
+        Obstacle::Stopped => "This step can run after the start.",
+        Obstacle::Faulty => "The step would measure the fault. End it on the map, or wait until it expires.",
+        Obstacle::NotDeployed | Obstacle::NotRunning => {
+            "This step must wait. The page of a handler shows its state."
+        }
     };
     let row = |name: HandlerName| {
         let start = is_stopped.then(|| super::handler::start_button(&name));
@@ -181,10 +189,10 @@ fn state_view(tutorial: Tutorial, step: &'static TutorialStep) -> AnyView {
     match tutorial.state.get() {
         StepState::Idle => ().into_any(),
         StepState::Running(text) => {
-            view! { <p class="soft" data-proof="doing"><span class="pulse" aria-hidden="true"></span>" "{text}</p> }.into_any()
+            view! { <p class="soft" data-proof="doing"><span class="pulse" aria-hidden="true"></span>" "{prose::with_code(&text)}</p> }.into_any()
         }
         StepState::Failed(text) => {
-            view! { <p class="bad" role="alert" data-proof="failed">{text}</p> }.into_any()
+            view! { <p class="bad" role="alert" data-proof="failed">{prose::with_code(&text)}</p> }.into_any()
         }
         StepState::Done(result) if result.missed.is_some() => view! {
             <div data-proof="missed">

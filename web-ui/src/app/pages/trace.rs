@@ -330,7 +330,7 @@ fn selected_call(state: TraceState) -> AnyView {
 fn subtitle(head: &TraceHead) -> String {
     let summary = &head.summary;
     let mut parts = vec![
-        format::plural(u64::from(summary.spans), "span", "spans"),
+        waterfall::titles::trace_size(summary.spans.into(), head.rows),
         format::plural(u64::from(summary.nodes), "node", "nodes"),
         summary.placement.clone(),
         shell::moment(summary.start_unix_ns / 1_000_000),

@@ -5,7 +5,7 @@ use lab_events::Milestone;
 use crate::format::list;
 use crate::labs::{Participant, Run, Verdict, quorum};
 
-const NO_FORMER_LEADER: &str = "No leader was cut off: a cut ends by itself after five minutes.";
+const NO_FORMER_LEADER: &str = "There is no former leader. Step 4 cuts one off, for at most five minutes.";
 
 pub(super) fn election(run: &Run<'_>) -> Verdict {
     let Some(leader) = leader(run.now) else {
@@ -121,6 +121,9 @@ pub(super) fn minority(run: &Run<'_>) -> Verdict {
 }
 
 pub(super) fn recovery(run: &Run<'_>) -> Verdict {
+    if run.before.iter().all(|one| index_of(one, "milk").is_none()) {
+        return Verdict::missed("“milk” was in no log.", 1);
+    }
     let Some(leader) = leader(run.now) else {
         return Verdict::Waiting;
     };
@@ -250,6 +253,24 @@ mod tests {
         assert_eq!(
             check("3", &[asked]),
             "2 candidates split the vote of term 2, and nobody won. a won term 3."
+        );
+    }
+
+    #[test]
+    fn quorum_returns_only_to_a_waiting_entry() {
+        let with = |log, committed| [raft("a", "leader", "1", log, committed)];
+
+        assert_eq!(
+            verdict(&STEPS[7], &with("–", "0"), &with("sugar (1)", "1")),
+            "repeat 1"
+        );
+        assert_eq!(
+            verdict(
+                &STEPS[7],
+                &with("milk (1)", "0"),
+                &with("milk (1), sugar (1)", "2")
+            ),
+            "All 1 logs have the same committed values: milk and sugar."
         );
     }
 

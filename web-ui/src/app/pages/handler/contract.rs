@@ -8,7 +8,7 @@ use leptos::prelude::*;
 use wasm_bindgen::JsCast;
 use web_sys::HtmlElement;
 
-use crate::app::components::badges;
+use crate::app::components::{badges, prose};
 use crate::format;
 use crate::wit_type;
 
@@ -74,7 +74,7 @@ fn interface_section(all: &Arc<Vec<Interface>>, interface: &Interface, export: O
 }
 
 fn docs(text: Option<&str>) -> AnyView {
-    text.map(|text| view! { <p class="small soft docs">{text.to_owned()}</p> })
+    text.map(|text| view! { <p class="small soft docs">{prose::with_code(text)}</p> })
         .into_any()
 }
 

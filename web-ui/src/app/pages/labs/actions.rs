@@ -3,6 +3,7 @@
 mod measured_order;
 
 use cleave_protocol::api::calls::{CallReply, CallRequest};
+use cleave_protocol::api::endpoints;
 use cleave_protocol::api::faults::HandlerFault;
 use cleave_protocol::api::lessons::LessonChange;
 use cleave_protocol::{HandlerName, TraceId};
@@ -12,6 +13,7 @@ use serde_json::{Value, json};
 
 use self::measured_order::MeasuredOrder;
 use crate::app::api::{self, problem_text};
+use crate::app::components::prose;
 use crate::app::lesson::Lesson;
 use crate::app::waiting::sleep;
 use crate::format;
@@ -50,15 +52,7 @@ pub async fn perform(
 ) -> Result<ActionResult, String> {
     let selected = (action.selected)(participants);
     match action.effect {
-        LabEffect::Resume => {
-            let names = participants
-                .iter()
-                .filter_map(|one| HandlerName::parse(&one.name).ok());
-            Lesson::Labs
-                .change(LessonChange::EndFaults(names.collect()))
-                .await?;
-            Ok(text("The faults that this lab has injected have ended."))
-        }
+        LabEffect::Resume => end_faults(participants).await,
         _ if selected.is_empty() => Err(NOBODY.to_owned()),
         LabEffect::Call { function, arguments } => {
             call_each(&selected, function, &arguments(participants)).await
@@ -86,6 +80,28 @@ pub async fn perform(
             ..text("The same order in three ways:")
         }),
     }
+}
+
+/// Ends the faults of the lab, and names the participants that keep one of the user.
+async fn end_faults(participants: &[Participant]) -> Result<ActionResult, String> {
+    let names = participants
+        .iter()
+        .filter_map(|one| HandlerName::parse(&one.name).ok());
+    let mut names: Vec<_> = names.collect();
+    Lesson::Labs
+        .change(LessonChange::EndFaults(names.clone()))
+        .await?;
+
+    let faults = api::fetch(&endpoints::FAULTS).await.map_err(problem_text)?.items;
+    names.retain(|name| faults.iter().any(|fault| fault.handler == *name));
+    Ok(if names.is_empty() {
+        text("No participant has an injected fault now.")
+    } else {
+        text(&format!(
+            "Faults that were not injected here stay at {}. End them on the map.",
+            format::list(&names)
+        ))
+    })
 }
 
 /// Reads the states until the action has a participant to act on, such as a leader after an election.
@@ -191,6 +207,7 @@ impl ActionResult {
             view! { <p class="buttons"><a class="btn small" data-link="" href=Route::Trace(id, None).path()>"Trace of the call"</a></p> }
         });
         let orders = (!self.orders.is_empty()).then(|| measured_order::table(self.orders));
-        view! { <p class="soft small lab-answer">{self.text}</p>{lines}{orders}{trace} }.into_any()
+        view! { <p class="soft small lab-answer">{prose::with_code(&self.text)}</p>{lines}{orders}{trace} }
+            .into_any()
     }
 }

@@ -95,6 +95,10 @@ impl MeasuredCall {
     async fn read(trace: TraceId) -> Result<Self, String> {
         let find = |detail: &_| shop::find_client_span(detail, "recommendation");
         let (_, (span, stages)) = shop::wait_for_trace(trace, find).await?;
+        // The recommendation can respond without the catalog, for example after a timeout of the user's policy.
+        if let Some(reason) = span.reason() {
+            return Err(format!("The call of the catalog did not succeed: {reason}"));
+        }
         Ok(Self { span, stages })
     }
 
@@ -195,14 +199,14 @@ async fn split(report: OnProgress<'_>) -> Result<StepResult, String> {
     let nodes = get(&endpoints::NODES).await?;
     let child = nodes.items.iter().find(|node| has_catalog(node));
     let finding = format!(
-        "The catalog now has its own process; calls reach it over {}.",
+        "The catalog moved from the shared process into its own; calls reach it over {}.",
         typical.span.transport.ok_or("No call was recorded.")?.as_str()
     );
     Ok(StepResult::new(finding)
         .claim(typical.has_left_process(), MOVED_MEANWHILE)
         .claim(
             failed == 0,
-            "Calls failed during the switch. Is an injected fault active?",
+            "Calls failed during the switch. Does a policy or other load limit the catalog?",
         )
         .number(
             "failed during the switch",
@@ -272,7 +276,7 @@ async fn kill_node(report: OnProgress<'_>) -> Result<StepResult, String> {
         )
         .claim(
             others_failed == 0,
-            "Calls of currency failed too. Is an injected fault active?",
+            "Calls of currency failed too. Does a policy or other load limit it?",
         )
         .number("failed calls of catalog", format!("{failed} of {attempts}"))
         .number(

@@ -4,8 +4,8 @@ use cleave_protocol::TraceId;
 use leptos::prelude::*;
 
 use super::protocols::Comparison;
-use crate::app::components::badges;
 use crate::app::components::table::{self, Column};
+use crate::app::components::{badges, prose};
 use crate::route::Route;
 use crate::series::Series;
 use crate::steps::CallStep;
@@ -79,7 +79,7 @@ impl StepResult {
         let numbers: Vec<_> = self
             .numbers
             .into_iter()
-            .map(|(name, value)| badges::fact(name, value))
+            .map(|(name, value)| badges::fact(name, prose::with_code(&value)))
             .collect();
         let longest = self.steps.iter().map(|step| step.ns).max().unwrap_or(1).max(1);
         let steps: Vec<_> = self.steps.into_iter().map(|step| row(step, longest)).collect();

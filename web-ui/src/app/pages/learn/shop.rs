@@ -35,6 +35,10 @@ pub async fn recommend() -> Result<CallReply, String> {
 /// Returns the ID of the first product in the catalog.
 pub async fn first_product() -> Result<String, String> {
     let reply = call("shop:catalog/catalog", "list-products", json!({})).await?;
+    if let Some(error) = reply.result.get("err") {
+        return Err(format!("The catalog returned an error: {error}."));
+    }
+
     let id = reply.result.pointer("/ok/0/id").and_then(Value::as_str);
     Ok(id.ok_or("The catalog is empty.")?.to_owned())
 }

@@ -4,12 +4,14 @@ use cleave_protocol::TraceId;
 use cleave_protocol::api::traces::TraceSummary;
 use leptos::prelude::*;
 
+use crate::app::components::prose;
 use crate::app::components::table::Column;
 use crate::app::live::live;
 use crate::app::optional::OptionalSignal;
 use crate::app::shell;
 use crate::format;
 use crate::route::Route;
+use crate::waterfall::titles;
 
 /// The columns of [`cells`].
 pub const COLUMNS: [Column<'static>; 9] = [
@@ -26,7 +28,7 @@ pub const COLUMNS: [Column<'static>; 9] = [
     Column::new(
         "status",
         "num wide http",
-        "Status of the HTTP response, if the root span has one.",
+        "Status of the HTTP response or, without one, the outcome of the request.",
     ),
     Column::new(
         "duration",
@@ -86,9 +88,11 @@ fn cells_of(trace: &TraceSummary, longest: Memo<u64>) -> AnyView {
     let ended = ended.to_owned();
     let fraction = fraction.to_owned();
     let failed = trace.notable_outcome().is_failure();
-    let is_server_error = trace.http_status.is_some_and(|status| status >= 500);
+    let is_bad_status = trace
+        .http_status
+        .map_or(trace.outcome.is_failure(), |status| status >= 500);
     let error_note = error_text(trace)
-        .map(|text| view! { <span class="row-error" title=text.clone()>{text.clone()}</span> });
+        .map(|text| view! { <span class="row-error" title=text.clone()>{prose::with_code(&text)}</span> });
     let missing = (trace.missing > 0).then(|| missing_badge(trace.missing));
     let handlers: Vec<_> = trace
         .handlers
@@ -110,7 +114,7 @@ fn cells_of(trace: &TraceSummary, longest: Memo<u64>) -> AnyView {
                 {error_note}
             </span>
         </td>
-        <td class="num wide status" class:bad=is_server_error>{trace.http_status}</td>
+        <td class="num wide status" class:bad=is_bad_status><span class="status-words">{titles::trace_status(trace)}</span></td>
         <td class="num" class:bad=failed>{format::duration(length)}</td>
         <td class="wide length"><span class="length-bar" style:width=width></span></td>
         <td class="num wide">{trace.spans}</td>

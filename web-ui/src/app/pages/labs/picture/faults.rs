@@ -10,6 +10,7 @@ use serde_json::json;
 use super::super::actions;
 use super::Player;
 use crate::app::api::{self, problem_text};
+use crate::app::components::prose;
 use crate::app::live::live;
 use crate::app::optional::OptionalSignal;
 use crate::labs::outages::{CUT, Outages};
@@ -85,7 +86,7 @@ pub fn panel(player: Player, scene: Memo<Scene>) -> AnyView {
         player
             .problem
             .get()
-            .map(|text| view! { <p class="bad" role="alert">{text}</p> })
+            .map(|text| view! { <p class="bad" role="alert">{prose::with_code(&text)}</p> })
     };
     view! { <div class="picture-selected">{content}{problem}</div> }.into_any()
 }
@@ -152,7 +153,7 @@ fn proposal(player: Player, index: usize, part: Part) -> AnyView {
             <input type="text" aria-label="Value" required prop:value=value on:input=move |event| value.set(event_target_value(&event)) />
             <button class="btn small" data-action="store">"Store a value"</button>
         </form>
-        <span class="small" role="status" data-answer="">{answer}</span>
+        <span class="small" role="status" data-answer="">{move || prose::with_code(&answer.get())}</span>
     }
     .into_any()
 }

@@ -99,7 +99,7 @@ pub fn view(state: TraceState) -> AnyView {
                 </div>
             </div>
             <p class="wf-legend small soft">
-                "Each row is a call. Thin ends of a bar are time outside the callee. "
+                "Each row is a call, with the spans of its caller and its callee. Thin ends of a bar are time outside the callee. "
                 <span class="seam-mark" aria-hidden="true"></span>
                 "marks the critical path: the work that the request had to wait for."
             </p>
