@@ -40,7 +40,7 @@ impl Machine {
 
     /// Returns the end of the line that says how a run was measured.
     pub(crate) fn run_details(&self, seed: u64, is_interrupted: bool) -> String {
-        let early = if is_interrupted { " · ended early" } else { "" };
+        let early = if is_interrupted { " · stopped early" } else { "" };
         format!("{} of {} · seed {seed}{early}", self.cores_text(), self.model)
     }
 
