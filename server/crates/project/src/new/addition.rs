@@ -79,7 +79,7 @@ impl Addition {
 
         let ignored = Path::new(".gitignore");
         if self.before.is_none() && !ignored.exists() {
-            write_file(ignored, "/.cleave/\n")?;
+            write_file(ignored, "/.cleave/\n/data/\n")?;
         }
         Ok(())
     }

@@ -58,7 +58,7 @@ fn every_template_is_complete() {
             assert_eq!(commands.lines().count(), 4, "`sh` and three commands:\n{readme}");
             // The shop has an imported interface.
             assert!(commands.ends_with("cleave dev --shop\n"), "{readme}");
-            text(&files, ".gitignore");
+            assert!(text(&files, ".gitignore").contains("/data/\n"), "{language:?}");
             cleave_config::Config::parse(text(&files, "cleave.toml")).unwrap();
             for (path, text) in &files {
                 let is_rendered =
