@@ -61,6 +61,22 @@ pub fn round_up(value: f64, digits: i32) -> f64 {
     (value / step - ARITHMETIC_ERROR).ceil() * step
 }
 
+/// Formats a size with two digits: `260 MB`, `1.2 GB`.
+pub fn rough_size(bytes: u64) -> String {
+    let exact = bytes as f64;
+    let text = size_f64(format!("{exact:.1e}").parse().unwrap_or(exact));
+    if text.contains('.') {
+        text.replace("0 ", " ").replace(". ", " ")
+    } else {
+        text
+    }
+}
+
+/// Formats one reading of memory, which another run would not repeat: `about 260 MB`.
+pub fn about_size(bytes: u64) -> String {
+    format!("about {}", rough_size(bytes))
+}
+
 /// Formats a time of which only the upper end is known: `<150 µs`.
 pub fn duration_bound(high_ns: f64) -> String {
     format!("<{}", duration_f64(round_up(high_ns, 3)))
@@ -153,6 +169,14 @@ mod tests {
         assert_eq!(
             [150_000.0, 150_100.0, 1_234_000.0].map(duration_bound),
             ["<150 µs", "<151 µs", "<1.24 ms"]
+        );
+    }
+
+    #[test]
+    fn rough_size_has_two_digits() {
+        assert_eq!(
+            [5_010_000, 40_200_000, 99_700_000, 257_470_464, 1_234_000_000].map(rough_size),
+            ["5.0 MB", "40 MB", "100 MB", "260 MB", "1.2 GB"]
         );
     }
 

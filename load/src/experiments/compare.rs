@@ -149,6 +149,12 @@ pub async fn run(compare: &Compare, lease: &Lease) -> anyhow::Result<Report> {
 
     run.read_calls().await;
     let mut report = run.report();
+    for (side, bytes) in compare.sides.iter().zip(&run.blocks.start_memory_bytes) {
+        if let Some(placement) = report.placements.iter_mut().find(|of| of.name == side.name) {
+            placement.start_memory_bytes = *bytes;
+        }
+    }
+
     // Any program would pay for an emulated network too, and a bare round trip does not pass through it.
     if !run.blocks.sides.emulates_network() {
         bare_round_trip::add_to(&mut report).await;

@@ -15,6 +15,7 @@ pub mod levels;
 mod loads;
 mod loops;
 mod medians;
+mod memory;
 mod modules;
 mod operations;
 mod over_time;
@@ -259,8 +260,10 @@ pub struct PlacementResult {
     pub cold_starts: Option<u64>,
     /// Median time to create an instance, in ns, of the slowest handler.
     pub start_p50_ns: Option<u64>,
-    /// Memory of the home node and its children.
+    /// Memory of the home node and its children, or of a side: after the load, and before a comparison's warm-up.
     pub memory_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start_memory_bytes: Option<u64>,
     /// Number of processes: the home node and its children.
     pub processes: Option<usize>,
     /// What each service has used. Absent unless this is a side.
@@ -393,6 +396,7 @@ impl PlacementResult {
             cold_starts: totals.cold_starts,
             start_p50_ns: totals.start_p50_us.map(|us| us.saturating_mul(1_000)),
             memory_bytes: totals.memory_bytes,
+            start_memory_bytes: None,
             processes: totals.processes,
             // If a reading is missing, so is a part of each sum.
             services: totals.services.per_request(None),

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use cleave_load_generator::capacity::CapacityOutcome;
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::journal::{Attempt, Journal};
+use cleave_load_generator::meter::Meter;
 use cleave_load_generator::open_loop::{self, OpenLoopPlan, turns};
 use cleave_load_generator::progress::Sink;
 use cleave_load_model::schedule::Arrivals;
@@ -81,6 +82,8 @@ pub(super) struct NodeBlocks<'c> {
     compare: &'c Compare,
     lease: &'c Lease,
     pub(super) sides: Sides<'c>,
+    /// Memory of each side before its warm-up, which leaves a chance number of instances. Empty after an early stop.
+    pub(super) start_memory_bytes: Vec<Option<u64>>,
     /// Time of an average request on each side, in seconds. 0 while it is unknown.
     request_seconds: Vec<f64>,
     /// True for each side whose cold starts did not cease, as with a handler that traps in some of its calls.
@@ -103,12 +106,18 @@ impl<'c> NodeBlocks<'c> {
             lease,
             round_meter: RoundMeter::new((0..count).map(|side| StatsReader::new(sides.api(side)))),
             sides,
+            start_memory_bytes: Vec::new(),
             request_seconds: vec![0.0; count],
             stays_cold: vec![false; count],
         };
 
         driver.phase(format!("starting {count} sides"));
         if blocks.sides.start().await? {
+            for api in blocks.apis() {
+                let memory = StatsReader::new(api).read_at_end().await.memory;
+                blocks.start_memory_bytes.push(memory.map(|memory| memory.bytes));
+            }
+
             driver.phase("warming up".to_owned());
             for side in 0..count {
                 blocks.send_bursts(driver, side, warm_up::USERS).await;

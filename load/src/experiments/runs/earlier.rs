@@ -24,17 +24,16 @@ pub fn add_differences(store: &Store, report: &mut Report) {
         .collect();
     for (index, comparison) in report.comparisons.iter_mut().enumerate() {
         for operation in &mut comparison.operations {
-            let found = |earlier: &Report| {
-                earlier
-                    .comparisons
-                    .get(index)?
-                    .operation(&operation.name)?
-                    .metric
-                    .difference
-            };
+            let found = |earlier: &Report| stated_difference(earlier, index, &operation.name);
             operation.earlier_differences = stored.iter().filter_map(found).collect();
         }
     }
+}
+
+/// Returns the difference that a run has stated itself. Without an interval, it has said that it cannot tell.
+fn stated_difference(run: &Report, comparison: usize, operation: &str) -> Option<f64> {
+    let metric = &run.comparisons.get(comparison)?.operation(operation)?.metric;
+    metric.interval.and(metric.difference)
 }
 
 /// Returns true if an earlier run is valid, and has sent the same requests at about the same rate to the same placements.
@@ -58,4 +57,19 @@ fn is_repetition(earlier: &Report, report: &Report) -> bool {
     is_same_rate
         && !earlier.is_spoiled()
         && subject(earlier).is_some_and(|same| Some(same) == subject(report))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reports::report::tests::comparison;
+
+    #[test]
+    fn run_whose_verdict_was_withdrawn_has_found_nothing() {
+        let mut run = comparison();
+        assert!(stated_difference(&run, 0, "index").is_some());
+
+        run.comparisons[0].withdraw_verdicts();
+        assert_eq!(stated_difference(&run, 0, "index"), None);
+    }
 }

@@ -366,7 +366,9 @@ fn summarize(report: &Report) -> LoadRun {
         placements: report.placements.iter().map(placement).collect(),
         ..LoadRun::default()
     };
-    for impact in report.resilience.iter().flat_map(|faults| &faults.impacts) {
+    // A ranking chooses the handlers of its faults by its result, so naming them would read like a finding.
+    let faults = report.resilience.iter().filter(|_| report.ranking.is_none());
+    for impact in faults.flat_map(|faults| &faults.impacts) {
         let hit = run.injected.entry(impact.fault.to_string()).or_default();
         hit.extend(impact.handlers.iter().cloned());
     }

@@ -8,6 +8,8 @@ use std::sync::Barrier;
 use super::*;
 use crate::reports::diff::RunDiff;
 use crate::reports::experiment::Experiment;
+use crate::reports::faults::{FaultReport, Impact};
+use crate::reports::ranking::Ranking;
 use crate::reports::report::Report;
 use crate::reports::report::tests::comparison;
 
@@ -173,6 +175,25 @@ fn damaged_files_affect_only_their_run() {
     assert!(error.contains("cleave load rm 2"), "{error}");
     assert_eq!(test.save(None), 5);
     assert!(test.store.read(5).is_ok());
+}
+
+#[test]
+fn ranking_is_listed_without_its_faults() {
+    let test = TestStore::new();
+    for ranking in [None, Some(Box::<Ranking>::default())] {
+        let mut report = Report {
+            ranking,
+            resilience: Some(FaultReport {
+                impacts: vec![Impact::default()],
+                ..FaultReport::default()
+            }),
+            ..comparison()
+        };
+        test.store.save(&mut report, None, 1).unwrap();
+    }
+
+    let runs = test.store.list().unwrap();
+    assert_eq!(Vec::from_iter(runs.iter().map(|run| run.injected.len())), [0, 1]);
 }
 
 #[test]

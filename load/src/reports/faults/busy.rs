@@ -114,14 +114,7 @@ impl Busy {
                     "Every operation needs {subject}, so none is left to protect while it is busy."
                 );
             }
-            BusyOutcome::TooFewCores if !self.sides.is_empty() => {
-                return format!(
-                    "This run cannot tell what a busy {subject} does to the others: of {} cores, it leaves {} \
-                     for them, the home node and the load generator.",
-                    self.cores,
-                    self.cores.saturating_sub(self.own_cores)
-                );
-            }
+            BusyOutcome::TooFewCores if !self.sides.is_empty() => return self.comparison(),
             BusyOutcome::TooFewCores => "the machine has too few free cores",
             BusyOutcome::Failing => "most of its operations fail under full load",
             BusyOutcome::TooFewRequests => "they need a higher --rate",
@@ -217,6 +210,11 @@ impl Busy {
                 };
                 format!("gains nothing that users notice: {both}. Whether it rises is open{cores}")
             }
+            // The lack of cores can hide a gain, so the interval of the difference is no bound for it.
+            BusyOutcome::TooFewCores => format!(
+                "is {both}. So a split can save them at most {before}; a verdict needs at least {} cores",
+                self.cores + 1
+            ),
             _ => format!("varies too much between the rounds for an answer: {both}"),
         };
         format!("{start}, the others' p95 {figures}.")

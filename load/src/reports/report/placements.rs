@@ -3,10 +3,7 @@
 use cleave_report::document::{Section, Table};
 use cleave_report::format;
 
-use super::{PlacementResult, Report};
-
-const MEMORY: &str = "Memory is the proportional set size (PSS). Other Cleave processes on the machine share the \
-                      program's code, and so lower it.";
+use super::{PlacementResult, Report, memory};
 
 pub(super) fn section(report: &Report) -> Section {
     let name = |of: &PlacementResult| format!("#{}", of.name);
@@ -37,7 +34,7 @@ pub(super) fn section(report: &Report) -> Section {
     row("bytes per request", |of| {
         of.bytes_per_request.map(format::size_f64)
     });
-    row("memory", |of| of.memory_bytes.map(format::size));
+    row("memory", memory::text);
     row("processes", |of| Some(of.processes?.to_string()));
     row("cold starts", |of| of.cold_starts.map(format::count));
     row("cores of the server", |of| {
@@ -48,5 +45,5 @@ pub(super) fn section(report: &Report) -> Section {
     });
     let has_memory = report.placements.iter().any(|of| of.memory_bytes.is_some());
     Section::with_table(&format!("Resources{}", report.at_rate()), table)
-        .introduced_by(has_memory.then_some(MEMORY))
+        .introduced_by(has_memory.then_some(memory::REMARK))
 }

@@ -10,7 +10,7 @@ use cleave_report::format;
 
 use super::comparison::CPU;
 use super::{
-    ComparedOperation, Comparison, PlacementResult, Report, answers, edges, peak, ranking, variation,
+    ComparedOperation, Comparison, PlacementResult, Report, answers, edges, memory, peak, ranking, variation,
 };
 use crate::reports::scale;
 
@@ -236,10 +236,7 @@ fn resources(
     });
     let is_distorted = base.has_other_traffic() || other.has_other_traffic();
     let cpu = cpu.or_else(|| is_distorted.then(|| format!("CPU time per request{of}: {CPU_UNKNOWN}.")));
-    let memory = base
-        .memory_bytes
-        .zip(other.memory_bytes)
-        .map(|(from, to)| format!("Memory{of}: {} → {}.", format::size(from), format::size(to)));
+    let memory = memory::sentence(&of, base, other);
     let capacity = base.capacity_per_s.zip(other.capacity_per_s).map(|(from, to)| {
         format!(
             "Capacity{of}: {} → {} requests/s.",
@@ -377,9 +374,7 @@ fn single(report: &Report, placement: &PlacementResult) -> Vec<String> {
         Some(format!("{errors} of {requests} requests failed.")),
         placement.statuses_text(),
         cpu.map(|cpu| format!("{}: {cpu}.", cpu_label(&[placement]))),
-        placement
-            .memory_bytes
-            .map(|bytes| format!("Memory: {}.", format::size(bytes))),
+        memory::text(placement).map(|text| format!("Memory: {text}.")),
     ];
     let facts = Vec::from_iter(facts.into_iter().flatten()).join(" ");
     [answered, facts]

@@ -82,6 +82,7 @@ pub(crate) fn placement(name: &str) -> PlacementResult {
         cold_starts: Some(2),
         start_p50_ns: Some(40_000),
         memory_bytes: Some(64 << 20),
+        start_memory_bytes: None,
         processes: Some(1),
         other_machines: None,
         operations: vec![OperationStats {

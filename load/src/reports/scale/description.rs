@@ -1,7 +1,7 @@
 //! Describes a measurement of replicas for people: the answer in sentences, then the tables.
 
 use cleave_report::document::{Cell, Section, Table, Tone};
-use cleave_report::format::{percent, plural, significant, size};
+use cleave_report::format::{about_size, percent, plural, rough_size, significant};
 
 use super::{RatioAnswer, ScaleReport, Variant, VariantResult};
 use crate::reports::report::Report;
@@ -43,8 +43,13 @@ fn against(report: &ScaleReport, other: &VariantResult) -> Option<String> {
         RatioAnswer::Inconclusive => " (not decided)",
     };
     let memory = scaled.memory_bytes.zip(other.memory_bytes);
-    let memory =
-        memory.map(|(scaled, other)| format!(", {} instead of {} of memory", size(scaled), size(other)));
+    let memory = memory.map(|(scaled, other)| {
+        format!(
+            ", {} instead of {} of memory",
+            about_size(scaled),
+            rough_size(other)
+        )
+    });
     Some(format!(
         "{} instead of {}: {} times the requests per core{verdict}{}.",
         scaled.name,
@@ -153,7 +158,7 @@ fn measured_row(variant: &VariantResult) -> [Cell; 6] {
     [
         Cell::from(variant.name.as_str()),
         Cell::from(variant.processes.to_string()),
-        Cell::from(variant.memory_bytes.map_or_else(|| "—".to_owned(), size)),
+        Cell::from(variant.memory_bytes.map_or_else(|| "—".to_owned(), about_size)),
         Cell::from(significant(variant.throughput_per_s)),
         Cell::from(significant(variant.cores)),
         Cell::new(significant(variant.throughput_per_core), Tone::Strong),

@@ -57,7 +57,8 @@ impl Sizes {
             CPU_TIME,
             (
                 "#memory",
-                "The measured memory of one replica, with the pages that it shares with other processes here.",
+                "The measured memory of one replica, with the pages that it shares with other processes here. It \
+                 grows with the requests that overlap.",
             ),
         ];
         if self.rate_per_s.is_some() {
@@ -96,7 +97,7 @@ impl Sizes {
         let mut cells = vec![
             Some(measured.name.clone()),
             measured.cpu_time_text(),
-            measured.resident_bytes.map(format::size),
+            measured.resident_bytes.map(format::about_size),
         ];
         if self.rate_per_s.is_some() {
             cells.push(
@@ -285,7 +286,7 @@ pub(crate) fn usage_section(report: &Report) -> Option<Section> {
                 Some(service.name.clone()),
                 service.cpu_time_text(),
                 side.cpu_share_of(&service.handlers).map(whole_percent),
-                service.memory_bytes.map(format::size),
+                service.memory_bytes.map(format::about_size),
             ];
             table.row(cells.map(or_unknown));
         }

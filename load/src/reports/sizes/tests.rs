@@ -66,9 +66,9 @@ fn screen_marks_what_is_calculated() {
         "For 1,000 requests/s, reports-apart needs ≈8.8 cores at 60 % utilization.",
         "The size holds for this machine's speed during a measurement of 4 s.",
         "Size for 1,000 requests/s (measured at 200/s; ≈ is calculated)",
-        "home 250 µs 30.0 MB ≈0.42 1 one home node",
-        "rest 1.00 ms 30.0 MB ≈1.7 ≈2",
-        "reports 4.00 ms 30.0 MB ≈6.7 ≈7",
+        "home 250 µs about 30 MB ≈0.42 1 one home node",
+        "rest 1.00 ms about 30 MB ≈1.7 ≈2",
+        "reports 4.00 ms about 30 MB ≈6.7 ≈7",
     ] {
         assert!(screen.contains(expected), "{expected}\n{screen}");
     }

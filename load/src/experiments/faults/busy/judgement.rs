@@ -229,7 +229,10 @@ mod tests {
         let open = judged([11, 60, 10, 45, 9, 80]);
         assert_eq!(open.outcome, BusyOutcome::TooFewCores);
         assert!(
-            open.sentence().contains("of 2 cores, it leaves 1"),
+            open.sentence().ends_with(
+                "p95 is 80.0 ms in a and 15.0 ms in b. So a split can save them at most 80.0 ms; a verdict needs at \
+                 least 3 cores."
+            ),
             "{}",
             open.sentence()
         );

@@ -23,6 +23,8 @@ const USERS_PER_CORE: usize = 4;
 const USERS_MAX: usize = 32;
 /// Smallest number of operations whose p95 is not simply the longest.
 const P95_OPERATIONS: f64 = 20.0;
+/// Length of a block in gaps between arrivals. Each arrival follows its gap, and one at the very end is not sent.
+const BLOCK_GAPS: f64 = P95_OPERATIONS + 0.5;
 const BLOCK_SECONDS_MIN: f64 = 0.5;
 const BLOCK_SECONDS_MAX: f64 = 1.5;
 
@@ -112,7 +114,7 @@ fn wanted_arrivals_per_s(scenario: &Scenario, indexes: &[usize], without_fault: 
         }
     }
     (seconds > 0.0)
-        .then(|| usual_rate(UTILIZATION_MAX * weights / seconds).min(P95_OPERATIONS / BLOCK_SECONDS_MAX))
+        .then(|| usual_rate(UTILIZATION_MAX * weights / seconds).min(BLOCK_GAPS / BLOCK_SECONDS_MAX))
 }
 
 impl Operations {
@@ -171,7 +173,7 @@ impl Operations {
 
     /// Returns the time for which a side works in each round.
     pub(super) fn block_length(&self) -> Duration {
-        let seconds = P95_OPERATIONS * self.others.mean_steps() / self.other_rate_per_s;
+        let seconds = BLOCK_GAPS * self.others.mean_steps() / self.other_rate_per_s;
         Duration::from_secs_f64(seconds.clamp(BLOCK_SECONDS_MIN, BLOCK_SECONDS_MAX))
     }
 }
@@ -181,6 +183,7 @@ mod tests {
     use std::time::Instant;
 
     use cleave_load_generator::test_server::shop_scenario;
+    use cleave_load_model::schedule::{Arrivals, Schedule};
     use cleave_protocol::api::placement::Mode;
     use serde_json::json;
 
@@ -277,7 +280,12 @@ mod tests {
         assert_eq!(operations.busy.operation_names(), ["check out"]);
         assert_eq!(operations.others.operation_names(), all[..4]);
         assert!((operations.other_rate_per_s - 17.0).abs() < 1e-9);
-        assert_eq!(operations.block_length().as_millis(), 1_333);
+        assert_eq!(operations.block_length().as_millis(), 1_366);
+
+        let arrivals_per_s = operations.other_rate_per_s / operations.others.mean_steps();
+        let sent = Schedule::new(0, Arrivals::Constant, arrivals_per_s, &[1])
+            .take_while(|arrival| Duration::from_nanos(arrival.at_ns) < operations.block_length());
+        assert_eq!(sent.count(), 20, "the p95 of fewer is their longest");
 
         assert_eq!(
             choose(22.0, &all, &[]).err(),
@@ -311,7 +319,7 @@ mod tests {
             operations.map(|chosen| (chosen.other_rate_per_s / chosen.others.mean_steps()).round() as u32)
         };
 
-        assert_eq!(arrivals_per_s(plan_at(1.0, true), 4), Ok(13));
+        assert_eq!(arrivals_per_s(plan_at(1.0, true), 4), Ok(14));
         assert_eq!(arrivals_per_s(plan_at(1.0, true), 40), Ok(5));
         assert_eq!(arrivals_per_s(plan_at(44.0, true), 4), Ok(36));
         assert_eq!(

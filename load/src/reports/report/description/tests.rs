@@ -34,7 +34,7 @@ frontend → cart          +450 µs   30 %  2 remote calls
 in handlers and waiting  +150 µs   10 %
 
 CPU time per request: 1.00 ms → 3.00 ms (+2.0 ± 1.0 ms).
-Memory: 67.1 MB → 325 MB. Capacity: 800 → 300 requests/s.
+Memory, one reading: about 67 MB → 330 MB. Capacity: 800 → 300 requests/s.
 In apart, \"index\" waits for 4 remote calls in sequence between handlers, so each
 millisecond of their round trip adds 4 ms.
 2 earlier runs found +1.20 to +1.70 ms for \"index\".
