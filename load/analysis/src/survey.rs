@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cleave_common::statistics::{mean, standard_deviation, student};
 use cleave_protocol::api::traces::TraceDetail;
 use cleave_protocol::{HandlerName, SpanKind, Transport};
 
@@ -50,6 +51,8 @@ pub struct Survey {
 #[derive(Debug, Clone)]
 struct Request {
     operation: usize,
+    /// Index of its trial among those of the operation.
+    trial: usize,
     /// Share of the scenario's requests for which it stands.
     weight: f64,
     handlers: Handlers,
@@ -64,8 +67,10 @@ impl Survey {
         for (operation, trials) in trials.iter().enumerate() {
             let count = trials.len().max(1) as u64;
             let mut work_ns = 0;
-            for traces in trials.iter().flatten() {
-                work_ns += survey.add(operation, mix[operation] / count as f64, traces);
+            for (trial, requests) in trials.iter().enumerate() {
+                for traces in requests {
+                    work_ns += survey.add(operation, trial, mix[operation] / count as f64, traces);
+                }
             }
             survey.operation_work.push(Duration::from_nanos(work_ns / count));
         }
@@ -73,7 +78,7 @@ impl Survey {
     }
 
     /// Adds one request, and returns the time for which its handlers have run.
-    fn add(&mut self, operation: usize, weight: f64, traces: &RequestTraces) -> u64 {
+    fn add(&mut self, operation: usize, trial: usize, weight: f64, traces: &RequestTraces) -> u64 {
         let rows = traces.all().flat_map(|trace| &trace.spans);
         let mut handlers = Handlers::new();
         let mut counts: BTreeMap<Handlers, usize> = BTreeMap::new();
@@ -117,6 +122,7 @@ impl Survey {
         self.statements.add_request(&traces.request, &traces.messages);
         self.requests.push(Request {
             operation,
+            trial,
             weight,
             handlers,
             occupied_ns,
@@ -157,25 +163,42 @@ impl Survey {
         )
     }
 
-    /// Returns the most CPU time that these handlers can need for a request: all of their time in the traces.
+    /// Returns the most CPU time that these handlers can need for a request: all of their time in the traces, at the upper
+    /// end that the few trials allow. That end is too low with probability `risk`.
     ///
     /// `None` if the traces lack some of their work: an operation, a message, or the reception of the request.
-    pub fn cpu_time_max_ns(&self, handlers: &[HandlerName]) -> Option<f64> {
-        let is_complete = (0..self.operation_work.len()).all(|operation| self.is_traced(operation));
-        if !is_complete || handlers.iter().any(|handler| self.entries.contains(handler)) {
+    pub fn cpu_time_max_ns(&self, handlers: &[HandlerName], risk: f64) -> Option<f64> {
+        if handlers.iter().any(|handler| self.entries.contains(handler)) {
             return None;
         }
 
-        let mut sum_ns = 0.0;
-        for request in &self.requests {
+        let users = (0..self.operation_work.len()).filter(|operation| self.may_use(*operation, handlers));
+        users
+            .map(|operation| self.occupied_max_ns(operation, handlers, risk))
+            .sum()
+    }
+
+    /// Returns the part of one operation in that time. `None` also if it has too few trials to show their variation.
+    fn occupied_max_ns(&self, operation: usize, handlers: &[HandlerName], risk: f64) -> Option<f64> {
+        let mut by_trial: BTreeMap<usize, f64> = BTreeMap::new();
+        for request in self
+            .requests
+            .iter()
+            .filter(|request| request.operation == operation)
+        {
+            let sum_ns = by_trial.entry(request.trial).or_default();
             for handler in handlers
                 .iter()
                 .filter(|handler| request.handlers.contains(*handler))
             {
-                sum_ns += request.weight * *request.occupied_ns.get(handler)? as f64;
+                *sum_ns += request.weight * *request.occupied_ns.get(handler)? as f64;
             }
         }
-        Some(sum_ns)
+
+        let trials = Vec::from_iter(by_trial.into_values());
+        let count = trials.len() as f64;
+        let error_ns = standard_deviation(&trials)? / count.sqrt();
+        Some(count * (mean(&trials) + student::quantile(1.0 - risk, trials.len() - 1) * error_ns))
     }
 
     /// Returns the loop that has the most calls between these handlers and the others.
@@ -261,18 +284,33 @@ mod tests {
     #[test]
     fn traces_limit_the_cpu_time_only_if_they_have_all_of_the_work() {
         let page = vec![vec![request(&[])]];
-        let order = vec![vec![request(&[
+        let trial = vec![request(&[
             called("web", "orders", 399),
             writes("orders", "items"),
             vec![call("web", "email", Transport::Queue, 1)],
-        ])]];
+        ])];
+        let order = vec![trial; 2];
 
         let survey = Survey::new(&[0.75, 0.25], &[page, order.clone()]);
-        let limits = ["orders", "web", "email"].map(|cut| survey.cpu_time_max_ns(&names(cut)));
+        let limits = ["orders", "web", "email"].map(|cut| survey.cpu_time_max_ns(&names(cut), 0.05));
         assert_eq!(limits, [Some(100.0), None, None]);
 
         let incomplete = Survey::new(&[0.75, 0.25], &[Vec::new(), order]);
-        assert_eq!(incomplete.cpu_time_max_ns(&names("orders")), None);
+        assert_eq!(incomplete.cpu_time_max_ns(&names("orders"), 0.05), None);
+    }
+
+    #[test]
+    fn limit_of_the_cpu_time_allows_for_the_variation_of_few_trials() {
+        let limit = |times_ns: &[u64]| {
+            let trials = times_ns
+                .iter()
+                .map(|ns| vec![request(&[called("web", "tax", *ns)])]);
+            Survey::new(&[1.0], &[trials.collect()]).cpu_time_max_ns(&names("tax"), 0.05)
+        };
+
+        // The mean is 200 ns, its error 57.7 ns, and Student's factor 2.92.
+        assert_eq!(limit(&[100, 200, 300]).map(f64::round), Some(369.0));
+        assert_eq!(limit(&[200]), None);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 pub mod gain;
 #[cfg(test)]
 mod tests;
+pub mod words;
 
 use cleave_common::statistics::Difference;
 use cleave_protocol::HandlerName;
@@ -12,15 +13,13 @@ use cleave_report::format::{capitalized, duration_f64, list, noun, whole_percent
 use serde::{Deserialize, Serialize};
 
 use self::gain::{NoGain, SHARE_MIN, Shares};
+use self::words::{percent_bound, percent_range, share_text};
 
 /// An operation may take longer by this share of its time, or by `ADDED_TIME_UNNOTICED_NS` if that is more.
 const ADDED_TIME_MAX: f64 = 0.5;
 const ADDED_TIME_UNNOTICED_NS: f64 = 10e6;
 /// Gain that each further handler of a cut must bring, so that noise does not choose between a cut and a part of it.
 pub(crate) const GAIN_PER_HANDLER: f64 = 0.02;
-
-/// Up to this share of the CPU time, a larger one gains more. So a bound of the share is also one of the gain.
-const RISING_GAIN_MAX: f64 = 0.5;
 
 /// What is known about one cut.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -33,6 +32,8 @@ pub struct Evidence {
     pub cpu_time: Option<Change>,
     /// The share of these handlers in the CPU time of the application.
     pub cpu_share: Option<f64>,
+    /// The least and the most that this share can be.
+    pub cpu_share_interval: Option<(f64, f64)>,
     /// The most that this share can be, if it cannot be told from nothing.
     pub cpu_share_max: Option<f64>,
     /// Share of the requests that call one of these handlers.
@@ -220,30 +221,66 @@ impl Change {
 }
 
 impl Evidence {
-    /// A share that has only a bound counts with that, so the objections to it hold for any smaller one.
-    fn shares(&self) -> Option<Shares> {
-        let bound = self.cpu_share_max.filter(|bound| *bound <= RISING_GAIN_MAX);
-        Some(Shares {
-            time: self.cpu_share.or(bound)?,
-            spared: self.surviving_share.unwrap_or(1.0 - self.request_share),
-        })
+    /// A share that is not known counts as the best that it can be, so the objections to it hold for any other.
+    fn shares(&self) -> Shares {
+        let spared = self.surviving_share.unwrap_or(1.0 - self.request_share);
+        match self.cpu_share {
+            Some(time) => Shares { time, spared },
+            None => Shares::best_up_to(self.cpu_share_max.unwrap_or(1.0), spared),
+        }
     }
 
     /// Returns the share of the CPU time in words.
-    fn moved(&self, shares: Shares) -> String {
-        match self.cpu_share {
-            Some(share) => whole_percent(share),
-            None => format!("less than {}", percent_bound(shares.time)),
+    fn moved(&self) -> String {
+        match (self.cpu_share, self.cpu_share_max) {
+            (Some(share), _) => share_text(share, self.cpu_share_interval),
+            (None, Some(bound)) => format!("less than {}", percent_bound(bound)),
+            (None, None) => "an unknown share".to_owned(),
         }
+    }
+
+    /// Returns the gain in words: `≈24 %`.
+    fn gain_text(&self) -> String {
+        let gain = self.shares().gain();
+        match self.cpu_share {
+            Some(_) => format!("≈{}", whole_percent(gain)),
+            None => format!("less than {}", percent_bound(gain)),
+        }
+    }
+
+    /// Returns the gain with its factors: `61 % × 39 % ≈ 24 %`.
+    pub fn gain_calculation(&self) -> String {
+        if self.cpu_share.is_none() {
+            return self.gain_text();
+        }
+
+        let shares = self.shares();
+        let [time, staying, gain] = [shares.time, shares.staying(), shares.gain()].map(whole_percent);
+        format!("{time} × {staying} ≈ {gain}")
+    }
+
+    /// Returns the share by which the CPU time may grow.
+    pub fn allowed_cpu_share(&self) -> f64 {
+        (self.shares().gain() - SHARE_MIN).max(0.0)
+    }
+
+    /// Returns the interval of the share by which the CPU time grows, in words.
+    pub fn added_cpu_text(&self) -> Option<String> {
+        let cpu_time = self.measured_cpu_time()?;
+        let (low_ns, high_ns) = cpu_time.interval_ns?;
+        Some(percent_range((
+            low_ns / cpu_time.base_ns,
+            high_ns / cpu_time.base_ns,
+        )))
     }
 
     fn measured_cpu_time(&self) -> Option<Change> {
         self.cpu_time.filter(|change| change.base_ns > 0.0)
     }
 
-    /// Orders the cuts of one tier. A cut with an unknown share could have any gain.
+    /// Orders the cuts of one tier.
     fn score(&self) -> f64 {
-        let gain = self.shares().map_or(1.0, Shares::gain);
+        let gain = self.shares().gain();
         let cost = self.measured_cpu_time().map_or(0.0, Change::added_share);
         gain - cost - GAIN_PER_HANDLER * self.handlers.len() as f64
     }
@@ -253,40 +290,39 @@ impl Evidence {
         if let Some(obstacle) = self.obstacles.first() {
             return (Standing::Blocked, obstacle.clone());
         }
-        let Some(shares) = self.shares() else {
-            return match self.shared_data() {
-                Some(data) => (Standing::SharesData, format!("it shares {data}")),
-                None => (
-                    Standing::NotKnown,
-                    "the run does not decide how much CPU time it moves".to_owned(),
-                ),
-            };
-        };
 
         let objections = [
-            (Standing::NoGain, self.why_no_gain(shares)),
-            (Standing::TooCostly, self.why_too_much_cpu_time(shares)),
+            (Standing::NoGain, self.why_no_gain()),
+            (Standing::TooCostly, self.why_too_much_cpu_time()),
             (Standing::TooCostly, self.why_too_slow()),
-            (Standing::SharesData, self.why_entangled(shares)),
-            (Standing::NotKnown, self.why_undecided(shares)),
+            (Standing::SharesData, self.why_entangled()),
+            (Standing::NotKnown, self.why_undecided()),
         ];
         objections
             .into_iter()
             .find_map(|(standing, reason)| Some((standing, reason?)))
-            .unwrap_or_else(|| (Standing::Worthwhile, self.why_worthwhile(shares)))
+            .unwrap_or_else(|| (Standing::Worthwhile, self.why_worthwhile()))
     }
 
     /// Says whether the added CPU time leaves too little of the gain.
-    fn uses_up_gain(&self, shares: Shares) -> Option<bool> {
+    fn uses_up_gain(&self) -> Option<bool> {
         let cpu_time = self.measured_cpu_time()?;
-        cpu_time.exceeds((shares.gain() - SHARE_MIN) * cpu_time.base_ns)
+        cpu_time.exceeds(self.allowed_cpu_share() * cpu_time.base_ns)
     }
 
-    fn why_too_much_cpu_time(&self, shares: Shares) -> Option<String> {
-        let added = whole_percent(self.measured_cpu_time()?.added_share());
-        let moved = self.moved(shares);
-        self.uses_up_gain(shares)?
-            .then(|| format!("it adds {added} to the CPU time to move {moved} of it"))
+    /// Sets the added CPU time against what the gain allows.
+    fn cost_and_limit(&self) -> Option<String> {
+        Some(format!(
+            "it adds {} to the CPU time, and its gain of {} allows at most {}",
+            self.added_cpu_text()?,
+            self.gain_text(),
+            whole_percent(self.allowed_cpu_share())
+        ))
+    }
+
+    fn why_too_much_cpu_time(&self) -> Option<String> {
+        self.cost_and_limit()
+            .filter(|_| self.uses_up_gain() == Some(true))
     }
 
     fn why_too_slow(&self) -> Option<String> {
@@ -299,13 +335,15 @@ impl Evidence {
         ))
     }
 
-    fn why_entangled(&self, shares: Shares) -> Option<String> {
+    fn why_entangled(&self) -> Option<String> {
         let data = self.shared_data()?;
-        let moved = self.moved(shares);
-        let article = if self.cpu_share.is_some() { "its " } else { "" };
-        Some(format!(
-            "it must stop sharing {data} before {article}{moved} of the CPU time can move"
-        ))
+        Some(match self.cpu_share {
+            Some(_) => format!(
+                "it must stop sharing {data} before its {} of the CPU time can move",
+                self.moved()
+            ),
+            None => format!("it shares {data}"),
+        })
     }
 
     fn shared_data(&self) -> Option<String> {
@@ -320,17 +358,18 @@ impl Evidence {
         }
     }
 
-    fn why_undecided(&self, shares: Shares) -> Option<String> {
+    fn why_undecided(&self) -> Option<String> {
         if self.cpu_share.is_none() {
             return Some(format!(
                 "the run shows only that it moves {} of the CPU time",
-                self.moved(shares)
+                self.moved()
             ));
         }
-        if self.uses_up_gain(shares).is_none() {
-            return Some(
-                "the run does not decide whether the CPU time that it adds uses up its gain".to_owned(),
-            );
+        if self.uses_up_gain().is_none() {
+            return Some(match self.cost_and_limit() {
+                Some(cost) => format!("{cost}, so the run does not decide"),
+                None => "the CPU time that it adds is not known".to_owned(),
+            });
         }
 
         // An operation that is too rare for an interval would keep every ranking open, so it must look slow.
@@ -344,8 +383,9 @@ impl Evidence {
         ))
     }
 
-    fn why_worthwhile(&self, shares: Shares) -> String {
-        let moved = whole_percent(shares.time);
+    fn why_worthwhile(&self) -> String {
+        let shares = self.shares();
+        let moved = self.moved();
         let spared = whole_percent(shares.spared);
         let benefit = match self.surviving_share {
             _ if shares.spared < SHARE_MIN => "which can then be scaled alone".to_owned(),
@@ -355,18 +395,21 @@ impl Evidence {
         format!("it moves {moved} of the CPU time, {benefit}")
     }
 
-    fn why_no_gain(&self, shares: Shares) -> Option<String> {
-        let moved = self.moved(shares);
-        let only = if self.cpu_share.is_some() { "only " } else { "" };
+    fn why_no_gain(&self) -> Option<String> {
+        let shares = self.shares();
+        let moved = self.moved();
+        let too_little = format!("its estimated gain is under {}", whole_percent(SHARE_MIN));
         Some(match shares.why_no_gain()? {
-            NoGain::MovesLittle => format!("it moves {only}{moved} of the CPU time"),
+            NoGain::MovesLittle => format!("it moves {moved} of the CPU time, so {too_little}"),
             NoGain::MovesNearlyEverything => format!(
-                "it is nearly the whole application, with {moved} of the CPU time and {} of the requests",
+                "it is nearly the whole application, with {moved} of the CPU time and {} of the requests, so \
+                 {too_little}",
                 whole_percent(1.0 - shares.spared)
             ),
-            NoGain::ProtectsNothing => {
-                format!("nearly every request needs it, and it moves {only}{moved} of the CPU time")
-            }
+            NoGain::ProtectsNothing => format!(
+                "{} of the requests need it, so it must move a third of the CPU time, and it moves {moved}",
+                whole_percent(1.0 - shares.spared)
+            ),
         })
     }
 }
@@ -374,9 +417,4 @@ impl Evidence {
 /// Returns the largest change of an operation's time that users do not notice.
 pub fn unnoticed_ns(time_ns: f64) -> f64 {
     (ADDED_TIME_MAX * time_ns).max(ADDED_TIME_UNNOTICED_NS)
-}
-
-/// Formats an upper bound of a share. Rounded down, it would be none.
-pub fn percent_bound(share: f64) -> String {
-    format!("{:.0} %", (share * 100.0).floor() + 1.0)
 }

@@ -47,6 +47,8 @@ pub struct RankedCut {
     pub cpu_time: Option<Change>,
     /// Share of its handlers in the CPU time of the monolith, from 0 to 1.
     pub cpu_share: Option<f64>,
+    /// The least and the most that this share can be, with 95 % confidence.
+    pub cpu_share_interval: Option<(f64, f64)>,
     /// The most that this share can be. It takes the place of one that cannot be told from nothing.
     pub cpu_share_max: Option<f64>,
     /// Requests whose traces have one of its handlers, as a share of all, from 0 to 1.
@@ -153,6 +155,7 @@ impl RankedCut {
             operations: Vec::new(),
             cpu_time: None,
             cpu_share: None,
+            cpu_share_interval: None,
             cpu_share_max: None,
             request_share: 0.0,
             surviving_share: None,
@@ -168,7 +171,7 @@ impl RankedCut {
         self.operations.first()
     }
 
-    fn evidence(&self) -> Evidence {
+    pub(super) fn evidence(&self) -> Evidence {
         let times = self.operations.iter();
         let tables = self.shared.iter();
         let obstacles = self.obstacles.iter();
@@ -178,6 +181,7 @@ impl RankedCut {
             times: times.map(|change| (change.name.clone(), change.time)).collect(),
             cpu_time: self.cpu_time,
             cpu_share: self.cpu_share,
+            cpu_share_interval: self.cpu_share_interval,
             cpu_share_max: self.cpu_share_max,
             request_share: self.request_share,
             surviving_share: self.surviving_share,

@@ -23,6 +23,13 @@ pub enum NoGain {
 }
 
 impl Shares {
+    /// Returns the shares with the largest gain among those that move at most `time_max`.
+    pub(super) fn best_up_to(time_max: f64, spared: f64) -> Self {
+        // The gain has a peak where half of the CPU time moves. Beyond it, only the spared requests let it rise again.
+        let [peak, end] = [time_max.min(0.5), time_max].map(|time| Self { time, spared });
+        if end.gain() > peak.gain() { end } else { peak }
+    }
+
     /// Returns the share that moves times the share that stays, from 0 to 1.
     ///
     /// What stays is counted in CPU time or in requests, whichever is more: a rare module can have nearly all of the CPU
@@ -43,7 +50,7 @@ impl Shares {
         }
     }
 
-    fn staying(self) -> f64 {
+    pub(super) fn staying(self) -> f64 {
         self.spared.max(1.0 - self.time)
     }
 }

@@ -63,7 +63,7 @@ fn nearly_all_cpu_time_is_a_gain_only_if_requests_stay() {
     assert_eq!(
         judge(&[cut("engine", 0.97, 1.0, 0.0)]).reason,
         "The closest cut is engine, but it is nearly the whole application, with 97 % of the CPU time and 100 % of \
-         the requests."
+         the requests, so its estimated gain is under 10 %."
     );
 }
 
@@ -101,7 +101,8 @@ fn nothing_is_worth_it_if_calls_cost_more_than_the_work() {
     );
     assert_eq!(
         verdict.sentence(),
-        "Split nothing. The closest cut is cart, but it adds 30 % to the CPU time to move 25 % of it."
+        "Split nothing. The closest cut is cart, but it adds 29 to 31 % to the CPU time, and its gain of ≈19 % \
+         allows at most 9 %."
     );
     assert_eq!(judge(&[]).decision, Decision::SplitNothing);
 }
@@ -227,7 +228,8 @@ fn bound_of_a_share_can_reject_a_cut_but_never_choose_it() {
 
     assert_eq!(
         judge(&[bounded(0.032, 0.0)]).sentence(),
-        "Split nothing. The closest cut is checkout, but it moves less than 4 % of the CPU time."
+        "Split nothing. The closest cut is checkout, but it moves less than 4 % of the CPU time, so its estimated \
+         gain is under 10 %."
     );
     assert_eq!(
         judge(&[bounded(0.195, 0.0)]).reason,
@@ -241,4 +243,28 @@ fn bound_of_a_share_can_reject_a_cut_but_never_choose_it() {
         ..bounded(0.99, 0.0)
     };
     assert_eq!(standing(needed_by_all), Standing::NotKnown);
+}
+
+#[test]
+fn unknown_share_is_too_costly_if_no_share_would_pay() {
+    let unknown = |request_share| Evidence {
+        cpu_share: None,
+        ..cut("web", 0.0, request_share, 0.3)
+    };
+    assert_eq!(standing(unknown(1.0)), Standing::TooCostly);
+    assert_eq!(standing(unknown(0.1)), Standing::NotKnown);
+}
+
+#[test]
+fn undecided_cut_names_its_cost_and_the_limit_within_it() {
+    let entry = Evidence {
+        cpu_time: added_cpu_time(0.08, 0.115),
+        ..cut("tax+web", 0.6, 1.0, 0.0)
+    };
+
+    assert_eq!(entry.gain_calculation(), "60 % × 40 % ≈ 24 %");
+    assert_eq!(
+        judge(&[entry]).cuts[0].reason,
+        "it adds 0 to 20 % to the CPU time, and its gain of ≈24 % allows at most 14 %, so the run does not decide"
+    );
 }

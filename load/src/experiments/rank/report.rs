@@ -46,7 +46,7 @@ impl Run<'_> {
     }
 
     fn ranked(&self, side: usize, cut: &Cut) -> RankedCut {
-        let (base, own) = self.samples(side);
+        let (base, own) = (&self.rounds.samples[0], self.cut_samples(side));
         let placement = Placement {
             mode: Mode::Groups,
             groups: vec![cut.handlers().to_vec()],
@@ -69,19 +69,15 @@ impl Run<'_> {
             .collect();
         operations.sort_by(|a, b| b.time.added_ns.total_cmp(&a.time.added_ns));
 
-        let of_cpu = self.cpu_samples(side);
-        let (cpu_share, cpu_share_max) = self.cpu_share(&of_cpu).map_or((None, None), |(share, error)| {
-            share_or_bound(share, error, self.traced_share_max(cut))
-        });
+        let share = self.moved_share(cut, &own).unwrap_or_default();
         RankedCut {
             is_typed: self.rank.typed.contains(cut),
             time: own.request_time(base, &self.mix, self.test()).map(Into::into),
             operations,
-            cpu_time: of_cpu
-                .added_cpu_time(base, &self.mix, self.test())
-                .map(Into::into),
-            cpu_share,
-            cpu_share_max,
+            cpu_time: own.added_cpu_time(base, &self.mix, self.test()).map(Into::into),
+            cpu_share: share.estimate,
+            cpu_share_interval: share.interval,
+            cpu_share_max: share.max,
             request_share: self.survey.request_share(cut.handlers()),
             crossing_calls: self.survey.crossing_calls(cut.handlers()),
             crossing_loop: self.survey.crossing_loop(cut.handlers()),
@@ -96,8 +92,8 @@ impl Run<'_> {
         (&self.rounds.samples[0], &self.rounds.samples[side])
     }
 
-    /// Returns the samples from which the CPU times of a side follow.
-    fn cpu_samples(&self, side: usize) -> Samples {
+    /// Returns the samples from which the figures of an average request of a side follow.
+    fn cut_samples(&self, side: usize) -> Samples {
         let (base, own) = self.samples(side);
         let handlers = side.checked_sub(1).map(|cut| self.cuts[cut].handlers());
         own.without_bystanders(base, |operation| {
@@ -105,16 +101,19 @@ impl Run<'_> {
         })
     }
 
-    /// Returns the measured share of a cut in the CPU time, and half of its interval.
-    fn cpu_share(&self, own: &Samples) -> Option<(f64, f64)> {
-        let share = own.cpu_share(&self.rounds.samples[0], &self.mix)?;
-        Some((share.value, share.half_width(self.test().risk())))
+    fn moved_share(&self, cut: &Cut, own: &Samples) -> Option<MovedShare> {
+        let base = &self.rounds.samples[0];
+        Some(MovedShare::new(
+            own.cpu_share(base, &self.mix)?.value,
+            own.cpu_share_interval(base, &self.mix, self.test().risk())?,
+            self.traced_share_max(cut),
+        ))
     }
 
     /// Returns the largest share of the CPU time that the traces allow for a cut.
     fn traced_share_max(&self, cut: &Cut) -> Option<f64> {
         let all_ns = self.rounds.samples[0].least_cpu_time_ns(&self.mix, self.test().risk())?;
-        Some(self.survey.cpu_time_max_ns(cut.handlers())? / all_ns)
+        Some(self.survey.cpu_time_max_ns(cut.handlers(), self.test().risk())? / all_ns)
     }
 
     fn operation_times(&self, side: usize) -> impl Iterator<Item = (usize, Difference)> {
@@ -146,9 +145,12 @@ impl Run<'_> {
             }
         }
 
+        // More rounds lessen only this error, and not the rest of a share's interval.
         let share_error = |side: usize| {
-            self.cpu_share(&self.cpu_samples(side))
-                .map_or(0.0, |(_, error)| error)
+            let share = self
+                .cut_samples(side)
+                .cpu_share(&self.rounds.samples[0], &self.mix);
+            share.map_or(0.0, |share| share.half_width(self.test().risk()))
         };
         let share_errors: Vec<f64> = (1..self.sides.len()).map(share_error).collect();
         stopping::is_settled(&ranking, &share_errors, &self.survey.entries)
@@ -240,7 +242,7 @@ impl Run<'_> {
         // The sides take turns, so each has only the cores of its own processes.
         result.cores.server = totals.cores(totals.cpu_seconds);
 
-        let samples = self.cpu_samples(side);
+        let samples = self.cut_samples(side);
         let cpu_time = samples.cpu_time(&self.mix);
         result.cpu_seconds_per_request = cpu_time.map(|time| time.all_ns / 1e9);
         for service in &mut result.services {
@@ -272,17 +274,34 @@ impl Run<'_> {
     }
 }
 
-/// Returns a share that is larger than its error, or else its upper bound if that says anything.
-///
-/// The traces can lower the bound, but not below the measured share: their few requests may have missed a costly case.
-fn share_or_bound(share: f64, error: f64, traced_max: Option<f64>) -> (Option<f64>, Option<f64>) {
-    if share > error {
-        return (Some(share.min(1.0)), None);
-    }
+/// What is known about the share of a cut in the CPU time: an estimate with its interval, an upper bound, or nothing.
+#[derive(Debug, Default, PartialEq)]
+struct MovedShare {
+    estimate: Option<f64>,
+    interval: Option<(f64, f64)>,
+    max: Option<f64>,
+}
 
-    let measured_max = share.max(0.0) + error;
-    let bound = traced_max.map_or(measured_max, |traced| traced.max(share).min(measured_max));
-    (None, (bound < 1.0).then_some(bound))
+impl MovedShare {
+    /// The traces lower the upper end, unless the lower end shows that their few requests have missed a costly case.
+    fn new(estimate: f64, (low, high): (f64, f64), traced_max: Option<f64>) -> Self {
+        let traced_max = traced_max.filter(|traced| *traced >= low);
+        let high = high.min(traced_max.unwrap_or(1.0)).min(1.0);
+        let low = low.min(high);
+
+        if low > 0.0 {
+            Self {
+                estimate: Some(estimate.clamp(low, high)),
+                interval: Some((low, high)),
+                max: None,
+            }
+        } else {
+            Self {
+                max: (high < 1.0).then_some(high),
+                ..Self::default()
+            }
+        }
+    }
 }
 
 /// Returns the tables that handlers on both sides of a cut use.
@@ -312,18 +331,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn share_within_its_error_has_only_the_lower_of_two_bounds() {
-        assert_eq!(share_or_bound(0.5, 0.25, Some(0.125)), (Some(0.5), None));
-
-        for (share, error, traced_max, bound) in [
-            (0.125, 0.25, None, Some(0.375)),
-            (-0.5, 0.25, None, Some(0.25)),
-            (-0.5, 0.25, Some(0.03), Some(0.03)),
-            (0.125, 0.25, Some(0.03), Some(0.125)),
-            (0.125, 0.25, Some(2.0), Some(0.375)),
-            (0.125, 1.0, None, None),
+    fn share_that_may_be_nothing_has_the_lower_of_two_bounds_whatever_its_estimate() {
+        for (estimate, high, traced_max, max) in [
+            (0.02, 0.23, Some(0.03), Some(0.03)),
+            (0.08, 0.22, Some(0.03), Some(0.03)),
+            (0.08, 0.22, Some(2.0), Some(0.22)),
+            (-0.5, 0.22, None, Some(0.22)),
+            (0.5, 1.2, None, None),
         ] {
-            assert_eq!(share_or_bound(share, error, traced_max), (None, bound));
+            let expected = MovedShare {
+                max,
+                ..MovedShare::default()
+            };
+            assert_eq!(MovedShare::new(estimate, (-0.05, high), traced_max), expected);
+        }
+    }
+
+    #[test]
+    fn traces_limit_an_estimate_unless_the_rounds_refute_them() {
+        for (traced_max, estimate, high) in [(0.9, 0.3, 0.4), (0.25, 0.25, 0.25), (0.03, 0.3, 0.4)] {
+            let share = MovedShare::new(0.3, (0.2, 0.4), Some(traced_max));
+            assert_eq!(
+                (share.estimate, share.interval),
+                (Some(estimate), Some((0.2, high)))
+            );
         }
     }
 

@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use cleave_common::statistics::{
-    Difference, Estimate, OBSERVATIONS_MIN, Test, Verdict, may_be_process_variation, median,
+    Difference, Estimate, OBSERVATIONS_MIN, PROCESS_VARIATION, Test, Verdict, may_be_process_variation,
+    median,
 };
 use cleave_load_generator::journal::Attempt;
 use cleave_load_generator::recorder::nanos;
@@ -51,9 +52,11 @@ pub(super) fn times(attempts: &[Attempt]) -> Vec<Duration> {
 }
 
 /// A cut saves no work. If it seems to save a little, its processes are faster by chance, and could be slower by as much.
+///
+/// That includes an interval that was extended to 0 for lack of evidence. Its end is no measured bound.
 fn without_lucky_gain(difference: Difference) -> Difference {
     match difference.interval {
-        Some((low, high)) if high < 0.0 && may_be_process_variation(difference.base, (low, high)) => {
+        Some((low, high)) if high <= 0.0 && may_be_process_variation(difference.base, (low, high)) => {
             Difference {
                 interval: Some((low, -low)),
                 ratio_interval: None,
@@ -114,7 +117,7 @@ impl Samples {
 
     /// Returns these samples with the parts of the base for each operation that has never called the cut.
     ///
-    /// Such an operation moves and adds no CPU time. The noise of a frequent one would hide what a rare one does.
+    /// Such an operation moves no CPU time, and adds no time. The noise of a frequent one would hide what a rare one does.
     pub(super) fn without_bystanders(&self, base: &Self, may_use_cut: impl Fn(usize) -> bool) -> Self {
         let is_bystander = |operation: usize| {
             !may_use_cut(operation) && self.0.iter().all(|parts| parts[operation].skips_cut)
@@ -184,16 +187,48 @@ impl Samples {
 
     /// Estimates the share of the cut's handlers in the CPU time of the base.
     ///
-    /// Their process also pays for its end of the remote calls, which is half of what the split adds. A split saves no
-    /// work, so less CPU time than in the base is noise. The estimate can be negative: limited to 0, it would have no
-    /// error.
+    /// Their process also pays for its end of the remote calls, which counts as half of what the split adds.
     pub(super) fn cpu_share(&self, base: &Self, mix: &[f64]) -> Option<Estimate> {
+        self.share_without(base, mix, |added_ns, _| added_ns / 2.0)
+    }
+
+    /// Returns the least and the most that this share can be.
+    ///
+    /// No measurement says how the two ends of a call divide its cost, so the cut's process may pay all or none of it. And
+    /// the other process can hide some of that cost by being faster than the monolith for the whole run.
+    pub(super) fn cpu_share_interval(&self, base: &Self, mix: &[f64], risk: f64) -> Option<(f64, f64)> {
+        let least = self.share_without(base, mix, |added_ns, omitted| {
+            let of_callers = |part: &Part| {
+                let time = part.cpu_time?;
+                Some(if part.skips_cut { 0.0 } else { time.all_ns - time.cut_ns })
+            };
+            let callers_ns = self.per_request(mix, omitted, of_callers).unwrap_or_default();
+            added_ns + PROCESS_VARIATION * callers_ns.max(0.0)
+        })?;
+        let most = self.share_without(base, mix, |_, _| 0.0)?;
+        Some((
+            least.interval(risk).0,
+            most.value.max(0.0) + most.half_width(risk),
+        ))
+    }
+
+    /// Estimates the share of the cut's process without its `overhead_ns`, which gets the CPU time that the split adds and
+    /// the omitted round.
+    ///
+    /// A split saves no work, so less CPU time than in the base is noise. The estimate can be negative: limited to 0, it
+    /// would have no error.
+    fn share_without(
+        &self,
+        base: &Self,
+        mix: &[f64],
+        overhead_ns: impl Fn(f64, Option<usize>) -> f64,
+    ) -> Option<Estimate> {
         let all = self.cpu_times(base, mix, None)?;
         Estimate::jackknife(self.0.len(), |omitted| {
             let (base_ns, own) = self.cpu_times(base, mix, omitted).unwrap_or(all);
             let added_ns = (own.all_ns - base_ns).max(0.0);
             let work_ns = (own.all_ns - added_ns).max(1.0);
-            (own.cut_ns - added_ns / 2.0) / work_ns
+            (own.cut_ns - overhead_ns(added_ns, omitted)) / work_ns
         })
     }
 
@@ -303,6 +338,48 @@ mod tests {
             (time.verdict, low.round(), high.round()),
             (Verdict::Undecided, -28.0, 28.0)
         );
+    }
+
+    #[test]
+    fn interval_that_was_extended_to_0_is_no_bound() {
+        let extended = Difference {
+            interval: Some((-4.0, 0.0)),
+            ..Difference::undecided((16.0, 14.0))
+        };
+        assert_eq!(without_lucky_gain(extended).interval, Some((-4.0, 4.0)));
+    }
+
+    #[test]
+    fn interval_of_a_share_holds_whichever_end_pays_for_the_calls() {
+        let rounds = |all_ns, cut_ns| Samples(vec![vec![part(4, 1.0, all_ns, cut_ns)]; 6]);
+
+        // The handlers have 3 %, and the calls add 20 %. The other process may be faster by chance.
+        for (all_ns, cut_ns) in [(120.0, 3.0), (120.0, 13.0), (120.0, 23.0), (112.0, 23.0)] {
+            let interval = rounds(all_ns, cut_ns).cpu_share_interval(&rounds(100.0, 0.0), &[1.0], 0.05);
+            let (low, high) = interval.unwrap();
+            assert!(low <= 0.03 && high > 0.0299, "{low} to {high}");
+        }
+    }
+
+    #[test]
+    fn operation_that_never_calls_the_cut_saves_no_time_and_leaves_the_share_precise() {
+        let mut split = split();
+        for parts in &mut split.0 {
+            parts[0] = Part {
+                skips_cut: true,
+                ..part(4, 8.0, 8.0, 0.0)
+            };
+        }
+        let mut base = monolith();
+        base.0.iter_mut().flatten().for_each(|part| part.skips_cut = true);
+
+        let samples = split.without_bystanders(&base, |_| false);
+        assert_eq!(
+            values(samples.request_time(&base, &MIX, Test::new(1))),
+            (40.0, 45.0)
+        );
+        let (low, high) = samples.cpu_share_interval(&base, &MIX, 0.05).unwrap();
+        assert_eq!([low, high].map(|share| (share * 100.0).round()), [43.0, 55.0]);
     }
 
     /// Returns the split with noise in the frequent operation, which never calls the cut.

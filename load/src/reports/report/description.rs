@@ -137,13 +137,12 @@ impl Report {
         if let Some(ranked) = &self.ranking {
             return loops::sentence_of_cut(ranked).or_else(|| {
                 let side = ranking::side_with_loops(self, ranked)?;
-                loops::sentence(side, Some(ranking::plain_name(ranked, &side.name)))
+                loops::sentence(side, ranking::plain_name(ranked, &side.name))
             });
         }
 
         let side = loops::costliest(self)?;
-        let is_alike = loops::is_alike_everywhere(self, side);
-        loops::sentence(side, (!is_alike).then_some(side.name.as_str()))
+        loops::sentence(side, &side.name)
     }
 
     /// Describes the report independently of its format.

@@ -2,7 +2,6 @@
 
 use cleave_load_analysis::loops::{Loop, Repeated};
 use cleave_load_analysis::statements::LOOP_MIN;
-use cleave_load_analysis::traced_calls::EdgeStats;
 use cleave_protocol::HandlerName;
 use cleave_report::document::{Section, Table};
 use cleave_report::format;
@@ -35,26 +34,8 @@ pub(super) fn costliest(report: &Report) -> Option<&PlacementResult> {
     with_loops.max_by_key(|side| side.loops[0].saving_ns)
 }
 
-/// Returns true if the first loop of a placement is in all others too, and crosses no process boundary in any of them.
-/// Which placement it costs most is then chance.
-pub(super) fn is_alike_everywhere(report: &Report, placement: &PlacementResult) -> bool {
-    let Some(first) = placement.loops.first() else {
-        return false;
-    };
-    let is_first = |found: &Loop| found.handler == first.handler && found.repeated == first.repeated;
-    let crosses = |edge: &EdgeStats| {
-        edge.remote
-            && edge.caller == first.handler.as_str()
-            && matches!(&first.repeated, Repeated::Call { callee, .. } if edge.callee == callee.as_str())
-    };
-
-    report.placements.iter().all(|side| {
-        side.loops.iter().any(is_first) && !side.calls.iter().any(|calls| calls.edges.iter().any(crosses))
-    })
-}
-
-/// Names the loop of a placement that could save most. `place` is its name, if the report has several.
-pub(super) fn sentence(placement: &PlacementResult, place: Option<&str>) -> Option<String> {
+/// Names the loop of a placement that could save most. `place` names the placement, for which alone the saving holds.
+pub(super) fn sentence(placement: &PlacementResult, place: &str) -> Option<String> {
     let (first, others) = placement.loops.split_first()?;
     let (action, batch) = match &first.repeated {
         Repeated::Call { callee, function } => (calls(callee, function.as_deref()), "One call"),
@@ -70,11 +51,7 @@ pub(super) fn sentence(placement: &PlacementResult, place: Option<&str>) -> Opti
         format::count(first.repeats_per_call.round() as u64)
     );
     if let Some(saving) = saving(first) {
-        let place = place.map(|name| format!(" in {name}"));
-        text += &format!(
-            " {batch} for all would save {saving}{}.",
-            place.unwrap_or_default()
-        );
+        text += &format!(" {batch} for all would save {saving} per loop in {place}.");
     }
     if !others.is_empty() {
         text += &format!(
@@ -103,7 +80,10 @@ pub(super) fn sentence_of_cut(ranking: &Ranking) -> Option<String> {
     let saving = match time {
         Some(time) => {
             let [saved, added] = [share * time.added_ns, time.added_ns].map(format::duration_f64);
-            format!("≈{saved} of the {added} that the cut {} adds", cut.cut)
+            format!(
+                "≈{saved} of the {added} that the cut {} adds to an average request",
+                cut.cut
+            )
         }
         None => format!(
             "{} of the calls across the cut {}",
@@ -188,7 +168,7 @@ mod tests {
         report.notes = vec!["a remark".to_owned(); 30];
         report.placements[1].loops = sequential_loop();
         let expected = "N+1: pricing calls `get-item` of stock 21 times in a loop. One call for all would save 2.00 to \
-                        20.0 ms in apart.";
+                        20.0 ms per loop in apart.";
 
         let screen = report.to_document().to_screen();
 
@@ -207,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn loop_that_is_local_in_all_placements_names_none() {
+    fn loop_that_is_local_in_all_placements_names_the_one_of_its_saving() {
         let mut report = comparison();
         for side in &mut report.placements {
             side.loops = sequential_loop();
@@ -215,7 +195,10 @@ mod tests {
         }
 
         let screen = report.to_document().to_screen().replace('\n', " ");
-        assert!(screen.contains("would save 2.00 to 20.0 ms."), "{screen}");
+        assert!(
+            screen.contains("would save 2.00 to 20.0 ms per loop in apart."),
+            "{screen}"
+        );
     }
 
     #[test]

@@ -152,7 +152,8 @@ mod tests {
         for expected in [
             "In apart, a request makes 6.25 queries.",
             &format!(
-                "N+1: web runs `{ITEM}` 7 times in a loop. One statement for all would save up to 12.0 µs."
+                "N+1: web runs `{ITEM}` 7 times in a loop. One statement for all would save up to 12.0 µs per loop \
+                 in apart."
             ),
             "In apart, handlers in different processes share 1 table.",
             "apart stock shop 1 200 0.0050 apart web shop 1,250 200 6.25",

@@ -7,6 +7,7 @@ mod tables;
 
 use std::collections::BTreeMap;
 
+use cleave_load_analysis::verdict::words::{rule, share_text};
 use cleave_protocol::HandlerName;
 use cleave_report::document::{Cell, Document, Section, SideEdge, SidePicture, Tone};
 use cleave_report::format::{self, list, whole_percent};
@@ -92,6 +93,7 @@ pub(super) fn document(report: &Report, ranking: &Ranking, head: Document) -> Do
     let cut = best.map(|best| cut_section(report, ranking, best, command.as_deref()));
     let sizes = sizes_of(report, ranking);
     let of_page = [
+        tables::reasons(ranking),
         best.and_then(tables::operations),
         benefits_section(report, ranking),
         sizes.as_ref().map(Sizes::section),
@@ -99,7 +101,6 @@ pub(super) fn document(report: &Report, ranking: &Ranking, head: Document) -> Do
         Some(method_section(ranking, sizes.as_ref()).introduced_by(head.provenance)),
     ];
     let details = [
-        tables::reasons(ranking),
         best.and_then(|best| added_section(report, best)),
         side_with_loops(report, ranking).and_then(loops::section),
         (!report.placements.is_empty()).then(|| quality::section(report)),
@@ -134,7 +135,7 @@ fn side<'r>(report: &'r Report, name: &str) -> Option<&'r PlacementResult> {
 fn services_sentence(sizes: &Sizes) -> Option<String> {
     let figures = |service: &ServiceSize| {
         let usage = &service.measured;
-        let memory = format::size(usage.resident_bytes?);
+        let memory = format::about_size(usage.resident_bytes?);
         Some(match service.cores.zip(service.replicas_text()) {
             Some((cores, replicas)) => {
                 format!(
@@ -213,7 +214,7 @@ fn benefits_section(report: &Report, ranking: &Ranking) -> Option<Section> {
     let scaling = chosen.cpu_share.map(|share| {
         format!(
             "{} of the CPU time moves with {name}, which can then get cores and replicas of its own.",
-            whole_percent(share)
+            share_text(share, chosen.cpu_share_interval)
         )
     });
 
@@ -274,11 +275,7 @@ fn method_section(ranking: &Ranking, sizes: Option<&Sizes>) -> Section {
              had its own turns, and the figures are weighted to the usual mix.{kills} Intervals have 95 % confidence.",
             format::plural(ranking.cuts.len() as u64, "cut", "cuts")
         ));
-        paragraphs.push(
-            "A cut is worth it if the CPU time that it moves outweighs the CPU time that it adds, if it shares no table, \
-             and if it makes no operation much slower. Reasons such as teams and releases were not measured."
-                .to_owned(),
-        );
+        paragraphs.extend(rule());
     }
     paragraphs.extend(sizes.into_iter().flat_map(Sizes::method));
     paragraphs.extend(left_out(ranking));

@@ -1,6 +1,7 @@
 //! The tables of a ranking: all cuts, the reason for the place of each, and the operations of the best one.
 
-use cleave_load_analysis::verdict::{Change, Judgement, Standing, percent_bound};
+use cleave_load_analysis::verdict::words::{percent_bound, share_text};
+use cleave_load_analysis::verdict::{Change, Judgement, Standing};
 use cleave_report::document::{Cell, Section, Table, Tone};
 use cleave_report::format::{self, MeasuredChange, whole_percent};
 
@@ -28,7 +29,8 @@ const COLUMNS: [(&str, &str); 7] = [
     ),
     (
         "#CPU moved",
-        "The share of the monolith's CPU time that moves with the cut.",
+        "The share of the monolith's CPU time that moves with the cut, as a range or an upper bound. The range is \
+         wide if the calls across the cut cost much, because their cost cannot be told from the work.",
     ),
     (
         "#survive failure",
@@ -40,6 +42,23 @@ const COLUMNS: [(&str, &str); 7] = [
     ),
     VERDICT,
 ];
+const REASON_COLUMNS: [(&str, &str); 6] = [
+    CUT,
+    (
+        "#gain",
+        "The best estimate of the share of the CPU time that moves, times the share that stays.",
+    ),
+    (
+        "#may add",
+        "The share by which this gain allows the CPU time to grow.",
+    ),
+    (
+        "#adds",
+        "The share by which the CPU time grows, as its 95 % confidence interval.",
+    ),
+    VERDICT,
+    ("reason", "The measurement that decides it."),
+];
 
 /// Returns the table of all cuts, the best first.
 pub(super) fn cuts(ranking: &Ranking) -> Option<Section> {
@@ -49,9 +68,10 @@ pub(super) fn cuts(ranking: &Ranking) -> Option<Section> {
     let mut table = Table::new(&COLUMNS);
     for (cut, judgement) in ranking.judged() {
         let is_chosen = ranking.chosen().is_some_and(|chosen| chosen.cut == cut.cut);
-        let moved = match cut.cpu_share_max {
-            Some(bound) => format!("<{}", percent_bound(bound)),
-            None => share(cut.cpu_share),
+        let moved = match (cut.cpu_share, cut.cpu_share_max) {
+            (Some(share), _) => share_text(share, cut.cpu_share_interval),
+            (None, Some(bound)) => format!("<{}", percent_bound(bound)),
+            (None, None) => UNKNOWN.to_owned(),
         };
         table.row([
             Cell::new(name(cut), if is_chosen { Tone::Strong } else { Tone::Plain }),
@@ -113,10 +133,17 @@ pub(super) fn operations(cut: &RankedCut) -> Option<Section> {
 
 /// Returns the reason for the verdict on each cut.
 pub(super) fn reasons(ranking: &Ranking) -> Option<Section> {
-    let mut table = Table::new(&[CUT, VERDICT, ("reason", "The measurement that decides it.")]);
+    let mut table = Table::new(&REASON_COLUMNS);
     for (cut, judgement) in ranking.judged() {
+        let evidence = cut.evidence();
         table.row([
             name(cut).into(),
+            evidence.gain_calculation().into(),
+            whole_percent(evidence.allowed_cpu_share()).into(),
+            evidence
+                .added_cpu_text()
+                .unwrap_or_else(|| UNKNOWN.to_owned())
+                .into(),
             standing(judgement),
             Cell::from(judgement?.reason.as_str()),
         ]);
@@ -142,7 +169,8 @@ fn standing(judgement: Option<&Judgement>) -> Cell {
 /// Formats an added time. One that may be none is mostly noise, so its upper end takes its place.
 fn added(change: Option<Change>) -> String {
     match change.and_then(|change| Some((change.added_ns, change.interval_ns?))) {
-        None => UNKNOWN.to_owned(),
+        // Older reports have intervals that were extended to 0, which is no measured end.
+        None | Some((_, (_, 0.0))) => UNKNOWN.to_owned(),
         Some((_, (low_ns, high_ns))) if low_ns <= 0.0 && high_ns >= 0.0 => format::duration_bound(high_ns),
         Some((added_ns, _)) => format::signed_duration(added_ns),
     }

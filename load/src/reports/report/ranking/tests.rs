@@ -105,7 +105,8 @@ cart + checkout  +500 µs  +500 µs   30 %     95 %       1  shares data
 ad               <150 µs  <150 µs    2 %     95 %       0  no gain
 
 For 200 requests/s, the split needs ≈4.0 cores at 60 % utilization.
-Services: rest ≈1.5 cores, ≈2 × 50.0 MB; catalog ≈2.5 cores, ≈3 × 50.0 MB.
+Services: rest ≈1.5 cores, ≈2 × about 50 MB; catalog ≈2.5 cores, ≈3 × about 50
+MB.
 The size holds for this machine's speed during a measurement of 4 s.
 6 rounds at 100 requests/s · scenario \"shop\" · --details shows more
 Apply it: cleave place together --split catalog
@@ -136,6 +137,50 @@ fn share_within_the_noise_shows_its_bound() {
 }
 
 #[test]
+fn share_has_its_interval_wherever_it_is_stated() {
+    let measured = RankedCut {
+        cpu_share_interval: Some((0.445, 0.553)),
+        ..cut("catalog", 0.5, 0.2)
+    };
+    let markdown = report(vec![measured]).to_document().to_markdown();
+    for expected in [
+        "It moves 44 to 56 % of",
+        "| 44 to 56 % |",
+        "44 to 56 % of the CPU time moves with",
+    ] {
+        assert!(markdown.contains(expected), "{expected}\n{markdown}");
+    }
+}
+
+#[test]
+fn stored_interval_that_ends_at_0_gives_no_bound() {
+    let mut lucky = cut("seal", 0.3, 0.2);
+    lucky.time = Some(Change {
+        interval_ns: Some((-4e6, 0.0)),
+        ..change(16.0, -2.0)
+    });
+    let markdown = report(vec![lucky]).to_document().to_markdown();
+    assert!(markdown.contains("| not known | +200 µs |"), "{markdown}");
+}
+
+#[test]
+fn page_has_the_rule_and_the_figures_to_follow_it() {
+    let entry = RankedCut {
+        surviving_share: Some(0.0),
+        ..cut("web", 0.6, 5.65)
+    };
+    let markdown = report(vec![entry]).to_document().to_markdown();
+    for expected in [
+        "| 60 % × 40 % ≈ 24 % | 14 % | 55 to 58 % |",
+        "times the share that stays",
+        "A cut needs a gain of 10 %",
+        "by more than both 50 % and 10 ms",
+    ] {
+        assert!(markdown.contains(expected), "{expected}\n{markdown}");
+    }
+}
+
+#[test]
 fn eight_cuts_fit_one_screen_with_the_size_and_a_loop() {
     let others = (1..8).map(|number| cut(&format!("recommendation{number}"), 0.01, 1.5));
     let mut report = report(others.chain([cut("catalog", 0.5, 0.2)]).collect());
@@ -146,9 +191,9 @@ fn eight_cuts_fit_one_screen_with_the_size_and_a_loop() {
 
     assert_eq!(screen.matches("no gain").count(), 7, "{screen}");
     for expected in [
-        "catalog 7.50 ms, 50.0 MB",
+        "catalog 7.50 ms, about 50 MB",
         "N+1: pricing calls",
-        "20.0 ms in the monolith",
+        "20.0 ms per loop in the monolith",
         "Apply it: ",
     ] {
         assert!(
@@ -162,7 +207,10 @@ fn eight_cuts_fit_one_screen_with_the_size_and_a_loop() {
 #[test]
 fn first_screen_says_what_batching_saves_of_the_time_that_a_cut_adds() {
     for (added_ms, saving) in [
-        (2.0, "≈1.60 ms of the 2.00 ms that the cut stock adds."),
+        (
+            2.0,
+            "≈1.60 ms of the 2.00 ms that the cut stock adds to an average request.",
+        ),
         (0.05, "80 % of the calls across the cut stock."),
     ] {
         let chatty = RankedCut {
@@ -211,7 +259,16 @@ fn page_has_its_parts_in_order_and_the_map_of_the_cut() {
         .collect();
     assert_eq!(
         first_words,
-        ["The", "Cost", "Cost", "Benefits", "Size", "Obstacles", "Method"]
+        [
+            "The",
+            "Cost",
+            "The",
+            "Cost",
+            "Benefits",
+            "Size",
+            "Obstacles",
+            "Method"
+        ]
     );
     for expected in [
         "`cleave place together --split catalog` applies it",
