@@ -90,7 +90,7 @@ fn cells_of(trace: &TraceSummary, longest: Memo<u64>) -> AnyView {
     let failed = trace.notable_outcome().is_failure();
     let is_bad_status = trace
         .http_status
-        .map_or(trace.outcome.is_failure(), |status| status >= 500);
+        .map_or_else(|| trace.outcome.is_failure(), |status| status >= 500);
     let error_note = error_text(trace)
         .map(|text| view! { <span class="row-error" title=text.clone()>{prose::with_code(&text)}</span> });
     let missing = (trace.missing > 0).then(|| missing_badge(trace.missing));
