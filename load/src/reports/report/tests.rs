@@ -393,7 +393,8 @@ fn reports_show_each_load() {
     report.levels[1].placements[1].overloaded = true;
     let text = report.to_document().to_text();
     let html = report.to_document().to_html();
-    for output in [&text, &html] {
+    let unwrapped = Vec::from_iter(text.split_whitespace()).join(" ");
+    for output in [&unwrapped, &html] {
         assert_eq!(output.matches("2.50 × (1.75 to 3.25)").count(), 4, "{output}");
         assert_eq!(output.matches(", overloaded").count(), 4, "{output}");
     }
