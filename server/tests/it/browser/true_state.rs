@@ -45,7 +45,7 @@ fn pages_stay_true_beside_the_main_path() {
 
         let together = call(&home);
         cancel_zoom(&mut page, &together).await;
-        follow_outcome_of_row(&mut page, &home, &together).await;
+        let together = follow_outcome_of_row(&mut page, &home, &together).await;
         move_by_keyboard(&mut page).await;
         name_what_a_kill_ends(&mut page).await;
         offer_other_placement(&mut page, &home, &together).await;
@@ -165,8 +165,8 @@ async fn change_policy_of_edge(page: &mut Page) {
     Gallery::new().take(page, "edges-policy").await;
 }
 
-/// The outcome changes, and the number of spans does not.
-async fn follow_outcome_of_row(page: &mut Page, home: &Home, trace: &str) {
+/// The outcome changes, and the number of spans does not. Returns the trace that is then the newest.
+async fn follow_outcome_of_row(page: &mut Page, home: &Home, trace: &str) -> String {
     let row = format!("tr[data-trace='{trace}']");
     open(page, "/traces", &row).await;
     page.mouse("mouseMoved", (1.0, 1.0), 0).await;
@@ -177,9 +177,10 @@ async fn follow_outcome_of_row(page: &mut Page, home: &Home, trace: &str) {
     )
     .await;
     // A new trace lets the page fetch its search again.
-    call(home);
+    let newest = call(home);
     page.wait_for(&format!("{row}.failing .row-error")).await;
     page.evaluate("delete window.answer").await;
+    newest
 }
 
 async fn name_what_a_kill_ends(page: &mut Page) {
