@@ -10,7 +10,7 @@ pub(super) async fn read_activity(page: &mut Page) {
     let charts = page
         .texts(".costs-activity .activity-chart figcaption span:first-child")
         .await;
-    assert_eq!(charts, ["calls", "errors", "p99"]);
+    assert_eq!(charts, ["calls", "errors, except returned ones", "p99"]);
 }
 
 /// Chooses the last hour, then two times, and returns to the newest requests. The address names the period, and the edge
