@@ -112,7 +112,6 @@ fn check_busy(application: &Application, busy: &Value) {
     let is_right = match busy["outcome"].as_str() {
         Some("protected") => p95_ns(1) < p95_ns(0) && number(&busy["difference_ns"][1]) < 0.0,
         Some("same") => (p95_ns(1) - p95_ns(0)).abs() <= UNNOTICED_NS.max(p95_ns(0).max(p95_ns(1)) / 2.0),
-        Some("not-protected") => !has_spare_cores && p95_ns(0) <= UNNOTICED_NS,
         Some("too-few-cores") => !has_spare_cores,
         _ => false,
     };
