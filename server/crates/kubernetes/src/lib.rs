@@ -1,0 +1,1 @@
+//! Runs the groups of a placement as Deployments of Kubernetes.
