@@ -1,1 +1,3 @@
 //! Runs the groups of a placement as Deployments of Kubernetes.
+
+pub mod names;
