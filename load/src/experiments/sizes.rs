@@ -61,7 +61,7 @@ const FAILED_MAX: f64 = 0.01;
 const STOPPED: &str = "stopped before the size was measured";
 
 /// Adds the sizes of the side with this index to the report of a comparison, whose costs stay valid whatever happens here.
-/// Without a rate, it sends nothing, and takes the figures of the comparison.
+/// Without a rate, it sends nothing, and takes the figures of the comparison. It replaces earlier sizes.
 pub async fn add_to(
     report: &mut Report,
     options: &Options,
@@ -70,18 +70,14 @@ pub async fn add_to(
     rate_per_s: Option<f64>,
     lease: &Lease,
 ) {
+    report.sizes = None;
+    report.size_notes.clear();
+
     let finding = async {
         let (mut sizes, usages) = match rate_per_s {
             Some(rate_per_s) => {
-                Box::pin(measure(
-                    options,
-                    sides,
-                    side,
-                    rate_per_s,
-                    lease,
-                    &mut report.notes,
-                ))
-                .await?
+                let notes = &mut report.size_notes;
+                Box::pin(measure(options, sides, side, rate_per_s, lease, notes)).await?
             }
             None => of_comparison(report, &sides[side].name)?,
         };
@@ -94,22 +90,18 @@ pub async fn add_to(
         anyhow::Ok(sizes)
     };
 
-    match finding.await {
-        Ok(sizes) => report.sizes = Some(Box::new(sizes)),
+    let note = match finding.await {
+        Ok(sizes) => {
+            report.sizes = Some(Box::new(sizes));
+            return;
+        }
         Err(_) if lease.stop.is_stopped() => {
             mark_stopped(report);
-            report
-                .notes
-                .push("the run ended before the size was measured".to_owned());
+            "the run ended before the size was measured".to_owned()
         }
-        Err(error) => report.notes.push(format!("the size is not known: {error:#}")),
-    }
-}
-
-/// Removes the sizes from a report, with the notes about them.
-pub fn remove_from(report: &mut Report) {
-    report.sizes = None;
-    report.notes.retain(|note| !note.contains("the size "));
+        Err(error) => format!("the size is not known: {error:#}"),
+    };
+    report.size_notes.push(note);
 }
 
 fn of_comparison(report: &Report, side: &str) -> anyhow::Result<(Sizes, Vec<ServiceUsage>)> {

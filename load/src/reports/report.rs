@@ -172,6 +172,9 @@ pub struct Report {
     pub changed_answers: Vec<ChangedAnswers>,
     /// Remarks that limit the validity of the numbers.
     pub notes: Vec<String>,
+    /// Those about the sizes, which a new size replaces.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub size_notes: Vec<String>,
     /// What the user has asked for. Absent in reports of versions that did not store it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub experiment: Option<Box<Experiment>>,

@@ -132,11 +132,13 @@ pub(super) async fn size_again(
     if let Some(stored) = &mut report.experiment {
         stored.size_for_per_s = experiment.size_for_per_s;
     }
-    sizes::remove_from(&mut report);
     sizes::add_to(&mut report, options, sides, 0, experiment.size_for_per_s, lease).await;
 
     // Without a size, the run would be a mere copy. The last note says why there is none.
-    ensure!(report.sizes.is_some(), report.notes.pop().unwrap_or_default());
+    ensure!(
+        report.sizes.is_some(),
+        report.size_notes.pop().unwrap_or_default()
+    );
     Ok(report)
 }
 

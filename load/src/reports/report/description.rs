@@ -92,7 +92,7 @@ impl Report {
         let of_sides = shed::sentences(self).into_iter().chain(queries::sentences(self));
 
         let findings = result.into_iter().chain(sentences);
-        let notes = format::sentences(&self.notes).into_iter();
+        let notes = format::sentences(self.notes.iter().chain(&self.size_notes)).into_iter();
         // A screen leaves out the last sentences, and those of a ranking are its answers.
         let body: Vec<String> = if is_plain {
             notes.chain(findings).collect()

@@ -13,6 +13,12 @@ use super::{Comparison, Report, SCHEMA, indented_json};
 
 /// Second key of [`Report::faults`], for JSON in which the results of faults take its place.
 const ACTIVE_FAULTS: &str = "active_faults";
+/// The beginnings of the size notes that some stored runs have among their other notes.
+const STORED_SIZE_NOTES: [&str; 3] = [
+    "the size is ",
+    "the size of the home ",
+    "the run ended before the size ",
+];
 
 /// The JSON of a report. It begins with the summary, which follows from the rest and is not read again.
 #[derive(Debug, Serialize)]
@@ -89,6 +95,9 @@ impl Report {
             let of_queries = placement.queries.iter().flat_map(|queries| queries.loops.clone());
             placement.loops = of_queries.map(Into::into).collect();
         }
+
+        let is_of_size = |note: &mut String| STORED_SIZE_NOTES.iter().any(|start| note.starts_with(start));
+        report.size_notes.extend(report.notes.extract_if(.., is_of_size));
 
         match report.schema {
             SCHEMA if !report.placements.is_empty() || report.without_result().is_some() => Ok(report),

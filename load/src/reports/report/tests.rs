@@ -254,6 +254,7 @@ pub(crate) fn comparison() -> Report {
         running: false,
         faults: Vec::new(),
         notes: Vec::new(),
+        size_notes: Vec::new(),
         experiment: None,
         plan: None,
         operation_calls: Vec::new(),

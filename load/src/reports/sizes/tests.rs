@@ -105,6 +105,28 @@ fn size_follows_from_the_upper_end_and_counts_idle_work_once() {
 }
 
 #[test]
+fn stored_notes_about_the_size_are_told_from_others_and_still_shown() {
+    let [of_size, other] = [
+        "the size is not known: no request succeeded",
+        "a body is over the size limit",
+    ];
+    let stored = Report {
+        schema: SCHEMA,
+        placements: vec![PlacementResult::default()],
+        notes: [of_size, other].map(str::to_owned).into(),
+        ..Report::default()
+    };
+
+    let read = Report::from_json(stored.to_json().as_bytes()).unwrap();
+
+    assert_eq!(read.notes, [other]);
+    assert_eq!(read.size_notes, [of_size]);
+    assert!(read.to_document().to_text().contains("The size is not known"));
+    let again = Report::from_json(read.to_json().as_bytes()).unwrap();
+    assert_eq!(again.size_notes, [of_size]);
+}
+
+#[test]
 fn cores_are_rounded_up_to_two_digits() {
     assert_eq!(
         [0.0, 0.0417, 0.1 + 0.2, 0.996, 9.34, 9.96, 10.5, 1_234.0].map(cores_text),
