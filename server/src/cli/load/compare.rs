@@ -85,7 +85,7 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "WHAT,…", value_delimiter = ',', requires = "files")]
     allow: Vec<Allowed>,
 
-    /// Find the best place to split: measure up to eight cuts, and those of --split
+    /// Find the best place to split among up to eight cuts, with those of --split, and what it brings when it fails or is busy
     #[arg(long)]
     rank: bool,
 
