@@ -12,7 +12,7 @@ mod planning;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use cleave_common::statistics::OBSERVATIONS_MIN;
+use cleave_common::statistics::{OBSERVATIONS_MIN, median};
 use cleave_load_generator::progress::Event;
 use cleave_protocol::api::experiments::{CoreDivision, Overlay};
 use cleave_report::format;
@@ -173,6 +173,11 @@ impl Run<'_> {
         )));
         // The base starts its instances too.
         self.busy_block(base, loads, "trial", 0, TRIAL).await?;
+
+        let mut calm = loads.clone();
+        calm.users = 0;
+        let mut block = self.busy_block(base, &calm, "only the others", 1, length).await?;
+        busy.calm_median_ns = Some(median(&mut block.others_ns));
 
         let names = split.sides.map(|side| self.plan.sides[side].name.as_str());
         let mut blocks: [Vec<Block>; 2] = Default::default();

@@ -25,6 +25,8 @@ pub struct Busy {
     pub other_operations: Vec<String>,
     /// Requests per second of the other operations.
     pub other_rate_per_s: f64,
+    /// Their median time in the base without the busy operations.
+    pub calm_median_ns: Option<u64>,
     /// Number of rounds, and the ends of the 95 % confidence interval of what the split adds to the p95 of a round.
     pub rounds: usize,
     pub difference_ns: Option<(f64, f64)>,
@@ -36,7 +38,7 @@ pub struct Busy {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum BusyOutcome {
-    /// Their p95 is lower in the split.
+    /// Their p95 is lower in the split, and users may notice that.
     Protected,
     /// It is higher there.
     Harmed,
@@ -86,6 +88,11 @@ impl Busy {
         self.cores == self.own_cores + 1
     }
 
+    /// Returns the p95 below which no split brings the other operations, however many cores it has.
+    pub(crate) fn floor_ns(&self, split: &BusySide) -> u64 {
+        self.calm_median_ns.unwrap_or_default().min(split.p95_ns)
+    }
+
     /// Returns `while ad is busy`.
     fn condition(&self) -> String {
         format!("while {} is busy", self.subject())
@@ -117,7 +124,7 @@ impl Busy {
             BusyOutcome::TooFewCores if !self.sides.is_empty() => return self.comparison(),
             BusyOutcome::TooFewCores => "the machine has too few free cores",
             BusyOutcome::Failing => "most of its operations fail under full load",
-            BusyOutcome::TooFewRequests => "they need a higher --rate",
+            BusyOutcome::TooFewRequests => "they need a higher --rate, with --split and --faults=busy",
             BusyOutcome::Untraced => "no trace shows which operations need it",
             BusyOutcome::OtherMachines => "processes of the sides run on other machines",
             BusyOutcome::Unsupported => "the system of the node cannot divide its cores",
@@ -173,7 +180,8 @@ impl Busy {
         }
 
         let method = format!(
-            "{} sent {} without a pause, and the others kept a planned {} requests/s. Each side had {}, of which {} gave {} to {}.",
+            "{} sent {} without a pause, and the others kept a planned {} requests/s. Each side had {}, of which {} gave {} to {}. \
+             Cleave's monolith keeps one core free of long calls; an ordinary monolith does not.",
             plural(self.users as u64, "user", "users"),
             quoted(&self.busy_operations),
             format::significant(self.other_rate_per_s),
@@ -194,27 +202,29 @@ impl Busy {
 
         let [before, after] = [base, split].map(|side| format::duration(side.p95_ns));
         let both = format!("{before} in {} and {after} in {}", base.name, split.name);
+        let few = self.shares_one_core().then_some(self.cores);
+        let cores = few.map_or_else(String::new, |few| format!(" on {few} cores"));
+        let caveat = few.map_or_else(String::new, |few| {
+            format!(". More than {few} cores may change that")
+        });
         let figures = match self.outcome {
             BusyOutcome::Protected => format!("falls from {before} to {after} in {}", split.name),
-            BusyOutcome::Harmed => format!("rises from {before} to {after} in {}", split.name),
-            BusyOutcome::Same if self.shares_one_core() => format!(
-                "differs by less than users notice: {both}. More than {} cores may change that",
-                self.cores
-            ),
-            BusyOutcome::Same => format!("differs by less than users notice: {both}"),
+            BusyOutcome::Harmed => format!("rises from {before} to {after} in {}{caveat}", split.name),
+            BusyOutcome::Same => format!("differs by less than users notice: {both}{caveat}"),
             BusyOutcome::NotProtected => {
-                let cores = if self.shares_one_core() {
-                    format!(" on {} cores", self.cores)
-                } else {
-                    String::new()
-                };
                 format!("gains nothing that users notice: {both}. Whether it rises is open{cores}")
             }
             // The lack of cores can hide a gain, so the interval of the difference is no bound for it.
-            BusyOutcome::TooFewCores => format!(
-                "is {both}. So a split can save them at most {before}; a verdict needs at least {} cores",
-                self.cores + 1
-            ),
+            BusyOutcome::TooFewCores => {
+                let calm = self.calm_median_ns.map(format::duration);
+                let usual = calm.map(|time| format!(", and they usually take {time}"));
+                format!(
+                    "is {both}{}. So a split can save at most {}; {} cores are too few to tell more",
+                    usual.unwrap_or_default(),
+                    format::duration(base.p95_ns.saturating_sub(self.floor_ns(split))),
+                    self.cores
+                )
+            }
             _ => format!("varies too much between the rounds for an answer: {both}"),
         };
         format!("{start}, the others' p95 {figures}.")

@@ -109,7 +109,9 @@ pub(super) fn document(report: &Report, ranking: &Ranking, head: Document) -> Do
     let mut sections: Vec<Section> = cut.into_iter().map(Section::off_screen).collect();
     sections.extend(tables::cuts(ranking));
     sections.extend(of_page.into_iter().flatten().map(Section::off_screen));
-    sections.extend(details.into_iter().flatten().map(Section::into_detail));
+    let of_faults = faults_of(report, ranking).unwrap_or_default().sections();
+    let details = of_faults.into_iter().chain(details.into_iter().flatten());
+    sections.extend(details.map(Section::into_detail));
     let is_temporary = report
         .plan
         .as_ref()

@@ -40,6 +40,7 @@ const OUTSIDE_PER_S: f64 = 50.0;
 const OUTSIDE_USERS: usize = 8;
 
 /// What each block sends.
+#[derive(Clone)]
 pub(super) struct Loads {
     pub(super) operations: Operations,
     pub(super) handlers: Vec<HandlerName>,

@@ -94,16 +94,17 @@ pub(super) fn judge(busy: &mut Busy, names: [&str; 2], blocks: &[Vec<Block>; 2])
         interval.map(|(low, _)| -low),
         base.p95_ns.saturating_sub(split.p95_ns),
     );
-    // A split can save at most the time that the monolith takes, however few cores it has.
-    let has_nothing_to_save = base.p95_ns as f64 <= unnoticed_ns(0.0);
+    let floor_ns = busy.floor_ns(&split);
+    let has_nothing_to_save = base.p95_ns.saturating_sub(floor_ns) as f64 <= unnoticed_ns(floor_ns as f64);
     let lacks_cores = outcome == BusyOutcome::TooFewCores || busy.shares_one_core();
 
     busy.rounds = blocks[0].len();
     busy.difference_ns = interval;
     busy.sides = vec![base, split];
     match outcome {
-        BusyOutcome::Protected | BusyOutcome::Harmed => outcome,
+        // Otherwise a steady run would call a difference harm that a noisy one calls unnoticed.
         _ if adds_little && (saves_little || has_nothing_to_save) => BusyOutcome::Same,
+        BusyOutcome::Protected | BusyOutcome::Harmed => outcome,
         _ if has_nothing_to_save => BusyOutcome::NotProtected,
         // The lack of cores slows the split down, so it can hide a gain as well as fake a loss.
         _ if lacks_cores => BusyOutcome::TooFewCores,
@@ -230,8 +231,8 @@ mod tests {
         assert_eq!(open.outcome, BusyOutcome::TooFewCores);
         assert!(
             open.sentence().ends_with(
-                "p95 is 80.0 ms in a and 15.0 ms in b. So a split can save them at most 80.0 ms; a verdict needs at \
-                 least 3 cores."
+                "p95 is 80.0 ms in a and 15.0 ms in b. So a split can save at most 80.0 ms; 2 cores are too few to \
+                 tell more."
             ),
             "{}",
             open.sentence()
@@ -280,6 +281,55 @@ mod tests {
             assert_eq!(busy.outcome, BusyOutcome::NotProtected);
             assert!(busy.sentence().ends_with(end), "{}", busy.sentence());
         }
+    }
+
+    /// Judges rounds on two cores, in each of which all operations take the same time.
+    fn on_two_cores(rounds_ms: [[u64; 6]; 2], calm_ms: u64) -> Busy {
+        let block = |ms: u64| Block {
+            others_ns: vec![ms * MS; 20],
+            ..side([1; 6], 1).remove(0)
+        };
+        let blocks: [Vec<Block>; 2] = rounds_ms.map(|rounds| rounds.map(block).into());
+        let mut busy = Busy {
+            cores: 2,
+            own_cores: 1,
+            calm_median_ns: Some(calm_ms * MS),
+            ..Busy::default()
+        };
+        busy.outcome = judge(&mut busy, ["a", "b"], &blocks);
+        busy
+    }
+
+    #[test]
+    fn clear_difference_counts_only_if_users_notice_it() {
+        for (base_ms, split_ms, expected) in [
+            (5, 8, BusyOutcome::Same),
+            (8, 5, BusyOutcome::Same),
+            (5, 30, BusyOutcome::Harmed),
+            (30, 5, BusyOutcome::Protected),
+        ] {
+            let busy = on_two_cores([[base_ms; 6], [split_ms; 6]], 4);
+            assert_eq!(busy.outcome, expected, "{}", busy.sentence());
+            let blames_cores = busy.sentence().ends_with("More than 2 cores may change that.");
+            assert_eq!(blames_cores, expected != BusyOutcome::Protected);
+        }
+    }
+
+    #[test]
+    fn split_can_save_only_what_the_busy_load_adds_in_the_monolith() {
+        let rounds_ms = [[40; 6], [38, 45, 90, 41, 75, 44]];
+        assert_eq!(on_two_cores(rounds_ms, 32).outcome, BusyOutcome::NotProtected);
+
+        let open = on_two_cores(rounds_ms, 12);
+        assert_eq!(open.outcome, BusyOutcome::TooFewCores);
+        let expected = "they usually take 12.0 ms. So a split can save at most 28.0 ms;";
+        assert!(open.sentence().contains(expected), "{}", open.sentence());
+
+        // A stall in the one calm block must not hide a gain.
+        assert_eq!(
+            on_two_cores([[40; 6], [5; 6]], 39).outcome,
+            BusyOutcome::Protected
+        );
     }
 
     #[test]

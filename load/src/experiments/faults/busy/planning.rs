@@ -37,6 +37,7 @@ pub(super) struct Split {
 }
 
 /// The operations of a scenario, in two scenarios.
+#[derive(Clone)]
 pub(super) struct Operations {
     /// Those that need the handlers.
     pub(super) busy: Scenario,

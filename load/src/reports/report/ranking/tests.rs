@@ -7,7 +7,7 @@ use cleave_protocol::api::placement::Placement;
 
 use super::*;
 use crate::reports::changed_answers::ChangedAnswers;
-use crate::reports::faults::{FaultKind, Impact};
+use crate::reports::faults::{Busy, BusyOutcome, BusySide, FaultKind, Impact};
 use crate::reports::ranking::{LeftOut, OperationChange};
 use crate::reports::report::tests::comparison;
 use crate::reports::sizes::ServiceUsage;
@@ -308,6 +308,34 @@ fn benefits_have_the_kill_of_the_cut_and_the_plain_names_of_the_sides() {
     ] {
         assert!(markdown.contains(expected), "{expected}\n{markdown}");
     }
+}
+
+#[test]
+fn page_says_how_the_cut_was_made_busy_and_names_options_that_work() {
+    let page = |outcome, sides| {
+        let busy = Busy {
+            handlers: vec!["catalog".parse().unwrap()],
+            outcome,
+            sides,
+            ..Busy::default()
+        };
+        let mut report = with_three_cuts();
+        report.resilience = Some(FaultReport {
+            busy: vec![busy],
+            ..FaultReport::default()
+        });
+        report.to_document().to_markdown()
+    };
+
+    let measured = page(BusyOutcome::Same, vec![BusySide::default(); 2]);
+    assert!(
+        measured.contains("keeps one core free of long calls"),
+        "{measured}"
+    );
+
+    // A ranking refuses --rate.
+    let too_rare = page(BusyOutcome::TooFewRequests, Vec::new());
+    assert!(too_rare.contains("--rate, with --split"), "{too_rare}");
 }
 
 #[test]
