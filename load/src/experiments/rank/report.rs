@@ -63,7 +63,7 @@ impl Run<'_> {
             time: time.into(),
         };
         let mut operations: Vec<_> = self
-            .operation_times(side)
+            .operation_times(&own)
             .filter(is_affected)
             .map(change)
             .collect();
@@ -116,8 +116,8 @@ impl Run<'_> {
         Some(self.survey.cpu_time_max_ns(cut.handlers(), self.test().risk())? / all_ns)
     }
 
-    fn operation_times(&self, side: usize) -> impl Iterator<Item = (usize, Difference)> {
-        let (base, own) = self.samples(side);
+    fn operation_times(&self, own: &Samples) -> impl Iterator<Item = (usize, Difference)> {
+        let base = &self.rounds.samples[0];
         let time = move |operation| Some((operation, own.operation_time(base, operation, self.test())?));
         (0..self.operations.len()).filter_map(time)
     }
@@ -263,7 +263,7 @@ impl Run<'_> {
     fn comparison(&self, side: usize) -> Comparison {
         let mut comparison = Comparison::between(&self.rounds.totals[0], &self.rounds.totals[side]);
         let compared = self
-            .operation_times(side)
+            .operation_times(&self.rounds.samples[side])
             .map(|(operation, time)| ComparedOperation {
                 name: self.operations[operation].clone(),
                 metric: comparison.metric_of("p50", time, self.rounds.count()),

@@ -56,9 +56,11 @@ pub(super) fn times(attempts: &[Attempt]) -> Vec<Duration> {
 /// That includes an interval that was extended to 0 for lack of evidence. Its end is no measured bound.
 fn without_lucky_gain(difference: Difference) -> Difference {
     match difference.interval {
-        Some((low, high)) if high <= 0.0 && may_be_process_variation(difference.base, (low, high)) => {
+        Some((low, high)) if high < -low && may_be_process_variation(difference.base, (low, high)) => {
+            // An end just above 0 is as lucky as one below it.
+            let allowance = if high > 0.0 { PROCESS_VARIATION * difference.base } else { -low };
             Difference {
-                interval: Some((low, -low)),
+                interval: Some((low, high.max(allowance.min(-low)))),
                 ratio_interval: None,
                 verdict: if difference.verdict == Verdict::Same {
                     Verdict::Same
@@ -347,6 +349,45 @@ mod tests {
             ..Difference::undecided((16.0, 14.0))
         };
         assert_eq!(without_lucky_gain(extended).interval, Some((-4.0, 4.0)));
+    }
+
+    #[test]
+    fn end_just_above_0_of_a_seeming_gain_is_no_bound() {
+        for (measured, high) in [
+            ((-4.0, 0.1), 1.6),
+            ((-1.0, 0.1), 1.0),
+            ((-4.0, 3.0), 3.0),
+            ((-0.1, 0.5), 0.5),
+        ] {
+            let difference = Difference {
+                interval: Some(measured),
+                ..Difference::undecided((16.0, 16.0 + f64::midpoint(measured.0, measured.1)))
+            };
+            assert_eq!(without_lucky_gain(difference).interval, Some((measured.0, high)));
+        }
+    }
+
+    #[test]
+    fn operation_that_never_calls_the_cut_does_not_get_slower_by_it() {
+        let mut split = split();
+        for parts in &mut split.0 {
+            parts[0] = Part {
+                skips_cut: true,
+                ..part(4, 17.5, 16.0, 0.0)
+            };
+        }
+        let verdict = |samples: &Samples| {
+            samples
+                .operation_time(&monolith(), 0, Test::new(1))
+                .unwrap()
+                .verdict
+        };
+
+        assert_eq!(verdict(&split), Verdict::Longer);
+        assert_eq!(
+            verdict(&split.without_bystanders(&monolith(), |_| false)),
+            Verdict::Same
+        );
     }
 
     #[test]
