@@ -9,7 +9,7 @@ pub mod words;
 
 use cleave_common::statistics::Difference;
 use cleave_protocol::HandlerName;
-use cleave_report::format::{capitalized, duration_f64, list, noun, whole_percent};
+use cleave_report::format::{MeasuredChange, capitalized, duration_f64, list, noun, whole_percent};
 use serde::{Deserialize, Serialize};
 
 use self::gain::{NoGain, SHARE_MIN, Shares};
@@ -204,6 +204,17 @@ impl From<Difference> for Change {
 }
 
 impl Change {
+    /// Returns it for formatting, if it has an interval.
+    pub fn measured(self) -> Option<MeasuredChange> {
+        let (low_ns, high_ns) = self.interval_ns?;
+        Some(MeasuredChange {
+            base_ns: self.base_ns,
+            other_ns: self.base_ns + self.added_ns,
+            low_ns,
+            high_ns,
+        })
+    }
+
     /// Says whether it adds more than a limit. `None` if the interval does not decide that.
     fn exceeds(self, limit_ns: f64) -> Option<bool> {
         let (low, high) = self.interval_ns?;
@@ -406,10 +417,15 @@ impl Evidence {
                  {too_little}",
                 whole_percent(1.0 - shares.spared)
             ),
-            NoGain::ProtectsNothing => format!(
-                "{} of the requests need it, so it must move a third of the CPU time, and it moves {moved}",
-                whole_percent(1.0 - shares.spared)
-            ),
+            NoGain::ProtectsNothing => {
+                // The estimate decides, and its interval can reach beyond a third.
+                let estimate = self.cpu_share.map(|share| format!("≈{}", whole_percent(share)));
+                format!(
+                    "{} of the requests need it, so it must move a third of the CPU time, and it moves {}",
+                    whole_percent(1.0 - shares.spared),
+                    estimate.unwrap_or(moved)
+                )
+            }
         })
     }
 }

@@ -268,3 +268,22 @@ fn undecided_cut_names_its_cost_and_the_limit_within_it() {
         "it adds 0 to 20 % to the CPU time, and its gain of ≈24 % allows at most 14 %, so the run does not decide"
     );
 }
+
+#[test]
+fn reason_has_the_estimate_that_misses_a_third_although_the_interval_reaches_it() {
+    let needed_by_all = Evidence {
+        cpu_share_interval: Some((0.22, 0.4)),
+        ..cut("a", 0.3, 1.0, 0.01)
+    };
+    let reason = judge(&[needed_by_all]).reason;
+    assert!(
+        reason.ends_with("a third of the CPU time, and it moves ≈30 %."),
+        "{reason}"
+    );
+}
+
+#[test]
+fn range_of_a_saving_is_not_0_and_no_bound_exceeds_everything() {
+    assert_eq!(percent_range((-0.295, -0.125)), "-30 to -12 %");
+    assert_eq!(percent_bound(1.0), "100 %");
+}

@@ -3,10 +3,10 @@
 use cleave_report::format::{round_duration, whole_percent};
 
 use super::gain::SHARE_MIN;
-use super::{ADDED_TIME_MAX, ADDED_TIME_UNNOTICED_NS};
+use super::{ADDED_TIME_MAX, ADDED_TIME_UNNOTICED_NS, GAIN_PER_HANDLER};
 
 /// Returns the rule as paragraphs for a reader of the report.
-pub fn rule() -> [String; 2] {
+pub fn rule() -> [String; 3] {
     let gain = "The gain of a cut is the share of the CPU time that it moves, times the share that stays. What stays is \
         the rest of the CPU time, or the requests that survive the cut's failure if they are more. So a cut gains \
         little if it moves nearly nothing, or nearly everything. The gain uses the best estimate of the share. A share \
@@ -22,7 +22,12 @@ pub fn rule() -> [String; 2] {
         whole_percent(ADDED_TIME_MAX),
         round_duration(ADDED_TIME_UNNOTICED_NS)
     );
-    [gain.to_owned(), limits]
+    let order = format!(
+        "Of the cuts that are worth it or not known, the one with the highest score gives the verdict. The score is its \
+         gain, minus the share by which the CPU time grows, minus {} for each of its handlers.",
+        whole_percent(GAIN_PER_HANDLER)
+    );
+    [gain.to_owned(), limits, order]
 }
 
 /// Formats a measured share as its interval. Older reports have none.
@@ -30,13 +35,14 @@ pub fn share_text(share: f64, interval: Option<(f64, f64)>) -> String {
     interval.map_or_else(|| whole_percent(share), percent_range)
 }
 
-/// Formats the interval of a share, rounded outwards: `26 to 35 %`.
+/// Formats the interval of a share, rounded outwards: `26 to 35 %`. One that includes 0 begins there.
 pub(super) fn percent_range((low, high): (f64, f64)) -> String {
-    let [low, high] = [(low * 100.0).floor(), (high * 100.0).ceil()].map(|percent| percent as u64);
+    let low = if high > 0.0 { low.max(0.0) } else { low };
+    let [low, high] = [(low * 100.0).floor(), (high * 100.0).ceil()].map(|percent| percent as i64);
     format!("{low} to {high} %")
 }
 
 /// Formats an upper bound of a share. Rounded down, it would be none.
 pub fn percent_bound(share: f64) -> String {
-    format!("{:.0} %", (share * 100.0).floor() + 1.0)
+    format!("{:.0} %", ((share * 100.0).floor() + 1.0).min(100.0))
 }

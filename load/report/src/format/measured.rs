@@ -64,6 +64,14 @@ impl MeasuredChange {
         format!("{}{value} ± {error} {}", sign(difference), unit(size).0)
     }
 
+    /// Formats the difference alone, where there is no room for its interval: `+2.4 ms`.
+    pub fn estimate(self) -> String {
+        let ns = self.other_ns - self.base_ns;
+        let last = self.last_digit().clamp(first_digit(ns) - 2, first_digit(ns));
+        let ns = rounded(ns, last);
+        format!("{}{} {}", sign(ns), number(ns, last, ns), unit(ns).0)
+    }
+
     /// Formats the ends of the interval with two digits each.
     fn ends(self) -> String {
         let [low, high] = [self.low_ns, self.high_ns].map(|ns| {
@@ -186,6 +194,19 @@ mod tests {
             assert_eq!(change.relative().unwrap(), relative);
             assert_eq!(change.difference(), difference);
         }
+    }
+
+    #[test]
+    fn estimate_has_the_digits_of_its_interval_and_is_never_0() {
+        let estimates = [
+            in_ms(4.91, 7.32, 2.19, 2.64),
+            in_ms(4.91, 7.32, 2.40, 2.42),
+            in_ms(9.0, 9.33, 0.05, 6.0),
+        ];
+        assert_eq!(
+            estimates.map(MeasuredChange::estimate),
+            ["+2.4 ms", "+2.41 ms", "+300 µs"]
+        );
     }
 
     #[test]

@@ -107,23 +107,13 @@ pub(super) fn operations(cut: &RankedCut) -> Option<Section> {
         ),
     ]);
     for operation in &cut.operations {
-        let Change {
-            base_ns,
-            added_ns,
-            interval_ns,
-        } = operation.time;
-        let other_ns = base_ns + added_ns;
-        let measured = interval_ns.map(|(low_ns, high_ns)| MeasuredChange {
-            base_ns,
-            other_ns,
-            low_ns,
-            high_ns,
-        });
+        let time = operation.time;
         table.row([
             operation.name.clone(),
-            format::duration_f64(base_ns),
-            format::duration_f64(other_ns),
-            measured.map_or_else(|| UNKNOWN.to_owned(), MeasuredChange::difference),
+            format::duration_f64(time.base_ns),
+            format::duration_f64(time.base_ns + time.added_ns),
+            time.measured()
+                .map_or_else(|| UNKNOWN.to_owned(), MeasuredChange::difference),
         ]);
     }
 
@@ -168,10 +158,10 @@ fn standing(judgement: Option<&Judgement>) -> Cell {
 
 /// Formats an added time. One that may be none is mostly noise, so its upper end takes its place.
 fn added(change: Option<Change>) -> String {
-    match change.and_then(|change| Some((change.added_ns, change.interval_ns?))) {
+    match change.and_then(Change::measured) {
         // Older reports have intervals that were extended to 0, which is no measured end.
-        None | Some((_, (_, 0.0))) => UNKNOWN.to_owned(),
-        Some((_, (low_ns, high_ns))) if low_ns <= 0.0 && high_ns >= 0.0 => format::duration_bound(high_ns),
-        Some((added_ns, _)) => format::signed_duration(added_ns),
+        None | Some(MeasuredChange { high_ns: 0.0, .. }) => UNKNOWN.to_owned(),
+        Some(time) if time.low_ns <= 0.0 && time.high_ns >= 0.0 => format::duration_bound(time.high_ns),
+        Some(time) => time.estimate(),
     }
 }

@@ -153,6 +153,17 @@ fn share_has_its_interval_wherever_it_is_stated() {
 }
 
 #[test]
+fn added_time_has_no_more_digits_than_its_interval_allows() {
+    let mut rough = cut("seal", 0.3, 0.2);
+    rough.time = Some(Change {
+        interval_ns: Some((1.87e6, 2.87e6)),
+        ..change(16.0, 2.37)
+    });
+    let markdown = report(vec![rough]).to_document().to_markdown();
+    assert!(markdown.contains("| +2.4 ms | +200 µs |"), "{markdown}");
+}
+
+#[test]
 fn stored_interval_that_ends_at_0_gives_no_bound() {
     let mut lucky = cut("seal", 0.3, 0.2);
     lucky.time = Some(Change {
@@ -175,6 +186,7 @@ fn page_has_the_rule_and_the_figures_to_follow_it() {
         "times the share that stays",
         "A cut needs a gain of 10 %",
         "by more than both 50 % and 10 ms",
+        "minus 2 % for each of its handlers",
     ] {
         assert!(markdown.contains(expected), "{expected}\n{markdown}");
     }
