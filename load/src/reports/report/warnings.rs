@@ -80,9 +80,7 @@ impl Report {
         }
         // No warm-up avoids the cold starts of such a module, and each side pays for them.
         let are_avoidable = !self.used_modules().any(|module| module.instance_per_call);
-        if let Some(text) =
-            cold_starts(&self.placements).filter(|_| are_avoidable && !self.comparisons.is_empty())
-        {
+        if let Some(text) = cold_starts(self).filter(|_| are_avoidable && !self.comparisons.is_empty()) {
             warn(Kind::ColdStarts, false, text);
         }
         if let Some(text) = self.unreached_text() {
@@ -236,8 +234,8 @@ fn too_much_load(report: &Report, sides: &[&PlacementResult], reason: &str) -> S
 }
 
 /// Names the placements in which more than a few calls waited for a new instance.
-fn cold_starts(placements: &[PlacementResult]) -> Option<String> {
-    let counts = Vec::from_iter(placements.iter().filter_map(|placement| {
+fn cold_starts(report: &Report) -> Option<String> {
+    let counts = Vec::from_iter(report.placements.iter().filter_map(|placement| {
         let edges = placement.calls.iter().flat_map(|calls| &calls.edges);
         let calls_per_request = edges.map(|edge| edge.calls_per_request).sum::<f64>().max(1.0);
         let most = COLD_STARTS_MAX * calls_per_request * placement.requests as f64;
@@ -245,9 +243,12 @@ fn cold_starts(placements: &[PlacementResult]) -> Option<String> {
         let [starts, requests] = [starts, placement.requests].map(format::count);
         Some(format!("{starts} in {requests} requests to {}", placement.name))
     }));
+
+    // A ranking chooses its own warm-up.
+    let remedy = if report.ranking.is_some() { "" } else { " A longer warm-up helps." };
     (!counts.is_empty()).then(|| {
         format!(
-            "The times include cold starts: {}. A longer warm-up helps.",
+            "The times include cold starts: {}.{remedy}",
             format::list(&counts)
         )
     })

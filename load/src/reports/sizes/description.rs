@@ -1,5 +1,6 @@
 //! Describes the services for people. Every calculated figure follows a `≈`, and no measured one does.
 
+use cleave_protocol::api::placement::REPLICAS_MAX;
 use cleave_report::document::{Section, Table};
 use cleave_report::format::{self, list, plural, whole_percent};
 
@@ -159,13 +160,14 @@ impl Sizes {
         let measured = rate(self.measured_per_s);
         let mut sentences = match self.rate_per_s {
             None => vec![format!(
-                "The figures are from {requests} of the comparison at {measured}/s, where idle work and tracing inflate \
-                 the CPU time. Cores and replicas need a measurement for a rate that you name."
+                "The figures are from {requests} of the ranking at {measured}/s, where tracing inflates the CPU \
+                 time. Cores and replicas need a measurement for a rate that you name."
             )],
             Some(_) => vec![format!(
                 "CPU time and memory are from {requests} of the scenario's own mix, which {} served alone at \
                  {measured}/s. Cores grow in proportion to the rate, and are like those of this machine. Memory is not \
-                 extrapolated, and database servers are not sized.",
+                 extrapolated, and database servers are not sized. A service has at most {REPLICAS_MAX} replicas, \
+                 which then need several cores each.",
                 self.side
             )],
         };
@@ -198,6 +200,7 @@ impl ServiceUsage {
     pub(crate) fn cpu_time_text(&self) -> Option<String> {
         let seconds = self.cpu_seconds_per_request?;
         Some(match self.cpu_seconds_interval {
+            Some((_, 0.0)) => "only idle work".to_owned(),
             Some((_, high)) if high - seconds >= seconds => format::duration_bound(high * 1e9),
             Some((_, high)) => format::pair(&cpu_time(seconds), "±", &cpu_time(high - seconds)),
             None => cpu_time(seconds),
@@ -219,7 +222,8 @@ impl ServiceSize {
 impl Cap<'_> {
     fn clause(&self) -> String {
         let services = list(&self.services);
-        let highest = calculated(rate(self.rate_per_s));
+        // It follows from the same measurement as the cores, so it has two digits too, rounded down.
+        let highest = calculated(rate(-format::round_up(-self.rate_per_s, 2)));
         if self.is_of_instance {
             return format!("the one instance of {services} serves up to {highest}/s");
         }

@@ -140,6 +140,20 @@ fn replicas_stay_within_the_limit_of_a_placement() {
         replicas(&sizes(Some(100_000.0), None)),
         [1, REPLICAS_MAX, REPLICAS_MAX]
     );
+    let method = sizes(Some(100_000.0), None).method().concat();
+    assert!(
+        method.contains(&format!("at most {REPLICAS_MAX} replicas")),
+        "{method}"
+    );
+}
+
+#[test]
+fn service_that_uses_no_more_than_when_it_is_idle_has_no_bound_of_0() {
+    let unused = ServiceUsage {
+        cpu_seconds_interval: Some((0.0, 0.0)),
+        ..usage("rest", &["web"], 0.0)
+    };
+    assert_eq!(unused.cpu_time_text().unwrap(), "only idle work");
 }
 
 #[test]
@@ -151,7 +165,7 @@ fn sqlite_shares_the_cores_of_the_home_node() {
     };
     assert_eq!(replicas(&with_sqlite(1_000.0)), [1, 1, 7]);
 
-    let cap = "home and rest serve up to ≈1,920/s on this machine's 4 cores";
+    let cap = "home and rest serve up to ≈1,900/s on this machine's 4 cores";
     let said = |rate_per_s| with_sqlite(rate_per_s).obstacles().pop().unwrap();
     assert_eq!(said(1_000.0), format!("That does not cap the rate: {cap}."));
     assert_eq!(
@@ -183,6 +197,8 @@ fn nothing_is_calculated_without_a_rate() {
     assert_eq!((sizes.sentence(), sizes.cores()), (None, None));
     assert_eq!(sizes.section().table.unwrap().columns.len(), 4);
     assert_eq!(sizes.obstacles().len(), 1);
+    // The rounds of a ranking subtract it.
+    assert!(!sizes.method().concat().contains("idle work"));
 }
 
 #[test]

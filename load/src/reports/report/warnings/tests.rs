@@ -148,6 +148,17 @@ fn ranking_has_no_rate_to_lower() {
 }
 
 #[test]
+fn ranking_has_no_warm_up_to_lengthen() {
+    let mut report = comparison();
+    report.placements[1].cold_starts = Some(900);
+    let text = |report: &Report| texts(&report.warnings()).concat();
+    assert!(text(&report).contains("A longer warm-up helps."));
+
+    report.ranking = Some(Box::default());
+    assert!(text(&report).ends_with("requests to apart."), "{}", text(&report));
+}
+
+#[test]
 fn lost_node_is_not_called_changed() {
     for (text, label) in [
         ("the placement was changed", "node changed"),
