@@ -22,7 +22,7 @@ pub struct Database {
     /// The Postgres server. `None` for a SQLite file.
     pub(super) url: Option<EngineAddress>,
     /// The folder of the migrations, as it is written.
-    migrations: Option<PathBuf>,
+    pub(super) migrations: Option<PathBuf>,
     /// The last migration that the database has got from another tool.
     pub(super) baseline: Option<String>,
     connections: u32,

@@ -19,8 +19,8 @@ use super::{Config, Error, Problem};
 /// The keys that `[public."INTERFACE"]` and `[service.NAME]` share.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct GrpcKeys {
-    proto: Option<Located<PathBuf>>,
-    include: Vec<PathBuf>,
+    pub(super) proto: Option<Located<PathBuf>>,
+    pub(super) include: Vec<PathBuf>,
     pub(super) service: Option<String>,
     pub(super) rules: Rules,
 }
@@ -29,7 +29,7 @@ pub(super) struct GrpcKeys {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct PublicSection {
     interface: InterfaceName,
-    keys: GrpcKeys,
+    pub(super) keys: GrpcKeys,
     access: Access,
     origin: Located<()>,
 }

@@ -26,7 +26,7 @@ pub struct Ingress {
     /// Rate limits of routes. The default pattern stands for `root`.
     rate_limits: Vec<(RoutePattern, RateLimit)>,
     /// Folders of static files for hosts and paths.
-    folders: Vec<(RoutePattern, Located<PathBuf>)>,
+    pub(super) folders: Vec<(RoutePattern, Located<PathBuf>)>,
     /// `keep_prefix` in `[handler.NAME]`: handlers that see the prefix of their route in the path.
     pub keep_prefix: BTreeSet<HandlerName>,
     /// `private` in `[handler.NAME]`: handlers that clients reach only by a route of the file.

@@ -389,7 +389,7 @@ fn otlp(section: &mut Section<'_, '_>, config: &mut Config) {
     }
 }
 
-fn is_local(uri: &http::Uri) -> bool {
+pub(super) fn is_local(uri: &http::Uri) -> bool {
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }

@@ -18,9 +18,9 @@ use super::{Config, Error, Problem, settings};
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Service {
     pub(super) name: Located<HandlerName>,
-    address: Address,
+    pub(super) address: Address,
     interface: InterfaceName,
-    keys: GrpcKeys,
+    pub(super) keys: GrpcKeys,
     parameters: BTreeMap<String, String>,
 }
 

@@ -45,13 +45,13 @@ const SECRET_IN_FILE: &str =
 /// A setting or a secret, with the place of its value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SettingSource {
-    name: Located<String>,
-    source: Source,
-    is_secret: bool,
+    pub(super) name: Located<String>,
+    pub(super) source: Source,
+    pub(super) is_secret: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Source {
+pub(super) enum Source {
     Text(String),
     Variable(String),
     File(PathBuf),
@@ -61,7 +61,7 @@ enum Source {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tls {
     system: bool,
-    files: Vec<Located<PathBuf>>,
+    pub(super) files: Vec<Located<PathBuf>>,
 }
 
 impl Default for Tls {

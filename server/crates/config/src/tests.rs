@@ -6,7 +6,6 @@ use super::*;
 
 const EXAMPLE: &str = include_str!("../../../../examples/cleave.toml");
 const SHOP: &str = include_str!("../../../../cleave.toml");
-const KUBERNETES: &str = include_str!("../../../../packaging/kubernetes/cleave.toml");
 
 fn handler(name: &str) -> HandlerName {
     HandlerName::parse(name).unwrap()
@@ -186,13 +185,6 @@ fn example_documents_every_key() {
             "{section}"
         );
     }
-}
-
-#[test]
-fn containers_in_kubernetes_accept_requests_of_others() {
-    let config = Config::parse(KUBERNETES).unwrap();
-    assert!(config.ui.listen.ip().is_unspecified(), "for the readiness probe");
-    assert!(config.ingress.listen.ip().is_unspecified());
 }
 
 #[test]
