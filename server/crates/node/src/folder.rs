@@ -170,18 +170,8 @@ impl Folder {
 
     /// Returns the current files and marks them as reported.
     pub fn files(&mut self) -> Vec<PathBuf> {
-        let files = self.list_files();
+        let files = list_files(&self.path);
         self.report(files)
-    }
-
-    fn list_files(&self) -> Vec<PathBuf> {
-        let entries = fs::read_dir(&self.path).into_iter().flatten().flatten();
-        let mut files: Vec<_> = entries
-            .map(|entry| entry.path())
-            .filter(|path| is_handler_file(path))
-            .collect();
-        files.sort();
-        files
     }
 
     /// Waits until files are complete or removed, and returns them. Cancel safe: no change is lost.
@@ -261,7 +251,7 @@ impl Folder {
                 Some(_) if self.watched.is_some() => SCAN_INTERVAL,
                 _ => SCAN_INTERVAL_WITHOUT_EVENTS,
             };
-        let files = self.list_files();
+        let files = list_files(&self.path);
         let removed = self.reported.keys().filter(|path| !files.contains(path));
         let paths: Vec<PathBuf> = removed.cloned().chain(files.iter().cloned()).collect();
         for path in paths {
@@ -354,6 +344,17 @@ fn is_complete(kind: &EventKind) -> Option<bool> {
     }
 }
 
+/// Returns the files of the handlers in a folder, sorted.
+pub fn list_files(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let mut files: Vec<_> = entries
+        .map(|entry| entry.path())
+        .filter(|path| is_handler_file(path))
+        .collect();
+    files.sort();
+    files
+}
+
 fn is_handler_file(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     !name.starts_with('.') && (wasm_stem(&name).is_some() || is_compiled(path))
@@ -387,9 +388,13 @@ pub fn check_file_name(path: &Path) -> Result<(), Rejection> {
 
 /// Returns a handler name that resembles the name of a file, and is not taken.
 pub fn free_handler_name(path: &Path, is_taken: impl Fn(&HandlerName) -> bool) -> HandlerName {
-    let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+    free_name(&path.file_stem().unwrap_or_default().to_string_lossy(), is_taken)
+}
+
+/// Returns the first of `STEM`, `STEM-2` and so on that is not taken.
+pub(crate) fn free_name(stem: &str, is_taken: impl Fn(&HandlerName) -> bool) -> HandlerName {
     let numbered = (2_u64..).map(|number| format!("{stem}-{number}"));
-    std::iter::once(stem.to_string())
+    std::iter::once(stem.to_owned())
         .chain(numbered)
         .map(|name| HandlerName::from_file_name(&name))
         .find(|name| !is_taken(name))

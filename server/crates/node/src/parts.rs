@@ -7,6 +7,7 @@ use std::path::Path;
 use cleave_call::rejection::Rejection;
 use cleave_composition::{Composed, Error, Part, append_section, without_request};
 use cleave_config::Config;
+use cleave_inspect::inspect;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::composition::Composition;
 use cleave_runtime::host::is_reserved;
@@ -14,6 +15,7 @@ use cleave_runtime::host::names::NAMES;
 use cleave_runtime::load_component::read_file;
 use tokio_util::sync::CancellationToken;
 
+use crate::folder;
 use crate::screening::screen;
 
 /// The custom section of the first part with the hash of the whole file. So its version changes with every part.
@@ -92,6 +94,21 @@ pub fn read_whole(
     screen(&file, &CancellationToken::new())?;
     let whole = Layout::as_asked(file, false, name, config)?;
     Ok((whole.entry.component, whole.composition))
+}
+
+/// Reads a file of the handlers folder without compiling it, and returns the labels of its inner parts.
+pub fn inner_labels(path: &Path, name: &HandlerName, config: &Config) -> Result<Vec<String>, Rejection> {
+    let file = read_file(path)?;
+    screen(&file, &CancellationToken::new())?;
+    let layout = Layout::new(file, name, config)?;
+    inspect(&layout.entry.component)?;
+    Ok(layout.inner.into_iter().map(|part| part.label).collect())
+}
+
+/// Returns the handler of an inner part. Files keep their names, whenever they have come. So a restart gives each part the
+/// same name again.
+pub fn part_name(whole: &HandlerName, label: &str, is_taken: impl Fn(&HandlerName) -> bool) -> HandlerName {
+    folder::free_name(&format!("{whole}-{label}"), is_taken)
 }
 
 /// Describes a composed file, and returns its parts if they are asked for and are several.

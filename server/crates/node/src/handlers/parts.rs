@@ -15,6 +15,7 @@ use cleave_runtime::artifact::routed_interface;
 use cleave_wiring::Wiring;
 
 use super::{Entry, HandlerTable, Handlers, Version};
+use crate::parts::part_name;
 
 /// An inner part of a version.
 #[derive(Clone)]
@@ -108,7 +109,7 @@ impl HandlerTable {
         for (whole, file, version) in Vec::from_iter(composed) {
             let mut names = vec![whole.clone()];
             for part in &version.parts {
-                let name = self.free_name(&format!("{whole}-{}", part.label));
+                let name = part_name(&whole, &part.label, |name| self.entries.contains_key(name));
                 let entry = Entry {
                     file: file.clone(),
                     version: Some(part.version.clone()),
@@ -137,16 +138,6 @@ impl HandlerTable {
                 self.removals.add(name);
             }
         }
-    }
-
-    /// Files keep their names, whenever they have come. So a restart gives each part the same name again.
-    fn free_name(&self, wanted: &str) -> HandlerName {
-        let numbered = (2_u64..).map(|number| format!("{wanted}-{number}"));
-        std::iter::once(wanted.to_owned())
-            .chain(numbered)
-            .map(|name| HandlerName::from_file_name(&name))
-            .find(|name| !self.entries.contains_key(name))
-            .expect("one of so many names is free")
     }
 
     /// Returns the providers that the sections of the active versions and their files have chosen.
