@@ -1,8 +1,8 @@
 //! The command line: `cleave COMMAND`.
 //!
 //! Most commands talk to a running node over its HTTP API, as any script could. `up`, `join`, `demo`, `new`, `dev`,
-//! `check`, `record`, `restore`, `completions` and the hidden `man` need no running node, and `backup` reads its files.
-//! Only `dev` runs the build commands of a project.
+//! `check`, `record`, `manifests`, `restore`, `completions` and the hidden `man` need no running node, and `backup` reads
+//! its files. Only `dev` runs the build commands of a project.
 //!
 //! Exit codes: 0 ok, 1 failed, 2 usage, 3 a threshold was missed, 4 the load generator was the bottleneck, 5 worse than
 //! the baseline, 6 placements behave differently. Results go to standard output, everything else to standard error.
@@ -31,6 +31,7 @@ mod logs;
 mod ls;
 mod machine;
 mod man;
+mod manifests;
 mod mcp;
 mod moment;
 mod new;
@@ -183,6 +184,8 @@ enum Command {
     /// Create and revoke the access tokens of other users and programs
     #[command(subcommand)]
     Token(token::TokenCommand),
+    /// Print the Kubernetes manifests of a project, or its Dockerfile
+    Manifests(manifests::ManifestsArgs),
     /// Join a cluster, to run some of its handlers on this machine
     Join(cleave_node::JoinArgs),
     /// Find the problems of a cluster, such as blocked ports
@@ -341,6 +344,7 @@ fn dispatch(name: &str, command: Command) -> ExitCode {
         Command::Audit(args) => run_single_threaded(audit::run(&args)),
         Command::Mcp(args) => run_single_threaded(mcp::run(&args)),
         Command::Completions(args) => completions::run(&args),
+        Command::Manifests(args) => manifests::run(&args),
         Command::Man(args) => man::run(&args),
     };
     finish(name, outcome)

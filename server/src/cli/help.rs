@@ -38,7 +38,15 @@ pub(super) const GROUPS: [(&str, &[&str]); 6] = [
     ),
     (
         "Operate",
-        &["join", "doctor", "backup", "restore", "accept-loss", "audit"],
+        &[
+            "manifests",
+            "join",
+            "doctor",
+            "backup",
+            "restore",
+            "accept-loss",
+            "audit",
+        ],
     ),
     ("Connect tools", &["mcp", "completions"]),
 ];

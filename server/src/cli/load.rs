@@ -43,6 +43,7 @@ use self::repeat::RepeatArgs;
 pub(crate) use self::repeatable::Reach;
 pub(super) use self::requests::Requests;
 use self::runs::RunsCommand;
+pub(super) use self::saving::FolderArgs;
 pub(super) use self::target::{TargetArg, default_target, is_whole_request};
 use super::error::Error;
 

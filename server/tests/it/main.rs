@@ -57,6 +57,7 @@ mod load_defaults;
 mod logs;
 mod lost_stores;
 mod machines;
+mod manifests;
 mod mcp;
 mod message_consumers;
 mod migrations;

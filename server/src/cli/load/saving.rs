@@ -31,7 +31,7 @@ pub(super) struct SavingArgs {
 
 /// The folder of stored runs.
 #[derive(Debug, Default, Args)]
-pub(super) struct FolderArgs {
+pub(in crate::cli) struct FolderArgs {
     /// Folder of stored runs [default: $XDG_STATE_HOME/cleave/runs or ~/.local/state/cleave/runs]
     #[arg(long, value_name = "DIR")]
     pub(super) runs_dir: Option<PathBuf>,
@@ -49,7 +49,7 @@ impl FolderArgs {
     }
 
     /// Reads a stored run, or a report that `--json` wrote.
-    pub(super) fn find(&self, selector: &str) -> Result<Report, Error> {
+    pub(in crate::cli) fn find(&self, selector: &str) -> Result<Report, Error> {
         if is_file(selector) {
             let report = read_text(selector, REPORT_BYTES_MAX)
                 .map_err(|error| invalid!("{error}"))
