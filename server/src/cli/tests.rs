@@ -262,29 +262,21 @@ fn rejects_invalid_arguments() {
     }
 }
 
-/// Files in `packaging` that start services and containers.
+/// Files in `packaging` that start services.
 const UNITS: [&str; 2] = [
     include_str!("../../../packaging/cleave.service"),
     include_str!("../../../packaging/cleave-machine.service"),
 ];
-const MANIFESTS: [&str; 2] = [
-    include_str!("../../../packaging/kubernetes/home.yaml"),
-    include_str!("../../../packaging/kubernetes/machines.yaml"),
-];
 
 #[test]
-fn services_and_containers_start_with_valid_arguments() {
+fn services_start_with_valid_arguments() {
     let find = |text: &str, start: &str| {
         let line = text.lines().find_map(|line| line.trim().strip_prefix(start));
         line.unwrap_or_else(|| panic!("no `{start}` in {text}"))
             .to_owned()
     };
     let units = UNITS.map(|unit| find(unit, "ExecStart=/usr/bin/").replace("$JOIN", "10.0.0.1 --name b"));
-    let manifests = MANIFESTS.map(|manifest| {
-        let arguments: Vec<String> = serde_json::from_str(&find(manifest, "args: ")).unwrap();
-        format!("cleave {}", arguments.join(" ")).replace("$(POD_IP)", "10.0.0.2")
-    });
-    for line in units.iter().chain(&manifests) {
+    for line in &units {
         assert!(parse(line).is_ok(), "{line}: {}", parse(line).unwrap_err());
     }
 }

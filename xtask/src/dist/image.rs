@@ -108,13 +108,3 @@ fn files(project: &Project, stage: &Tree, content: &Content, packages: &BasePack
     }
     Ok(files)
 }
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn kubernetes_uses_the_image_of_this_version() {
-        let kustomization = include_str!("../../../packaging/kubernetes/kustomization.yaml");
-        let tag = format!("newTag: {}\n", env!("CARGO_PKG_VERSION"));
-        assert!(kustomization.contains(&tag), "{kustomization}");
-    }
-}
