@@ -119,22 +119,6 @@ impl Tools {
     }
 }
 
-/// Runs an installer with a folder and packages as its last arguments, unless the folder has these packages already.
-fn install_once(project: &Project, installer: &mut Command, folder: &Path, packages: &[&str]) -> Result<()> {
-    let list = packages.join(" ");
-    let stamp = folder.join("installed.txt");
-    if fs::read_to_string(&stamp).is_ok_and(|installed| installed == list) {
-        return Ok(());
-    }
-
-    print_detail(&format!("installing {list} into {}", project.relative(folder)));
-    if folder.exists() {
-        fs::remove_dir_all(folder).with_context(|| format!("remove {}", folder.display()))?;
-    }
-    command::run(installer.arg(folder).args(packages))?;
-    fs::write(&stamp, list).with_context(|| format!("write {}", stamp.display()))
-}
-
 /// `cargo xtask lint` in another process with the lowest priority, which writes to a file.
 pub struct BackgroundLints {
     pub process: ChildGuard,

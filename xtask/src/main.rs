@@ -26,6 +26,7 @@ mod embedded;
 #[expect(dead_code, reason = "only durations and sizes are needed")]
 mod format;
 mod guests;
+mod install;
 mod interop;
 mod languages;
 mod lint;

@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 
 use super::sources::{Kind, Sources};
-use super::{Tools, install_once, skip};
-use crate::command;
+use super::{Tools, skip};
 use crate::project::{Project, write_if_changed};
+use crate::{command, install};
 
 const PACKAGES: [&str; 6] = [
     "actionlint=1.7.12",
@@ -25,9 +25,7 @@ const REDIS: &str = "server/crates/queue-engines/src/redis";
 
 pub(super) fn check(project: &Project, sources: &Sources) -> Result<()> {
     let folder = project.target.join("linters");
-    let mut micromamba = command::program("micromamba");
-    micromamba.args(["create", "--yes", "--quiet", "--channel=conda-forge", "--prefix"]);
-    if let Err(error) = install_once(project, &mut micromamba, &folder, &PACKAGES) {
+    if let Err(error) = install::from_conda(project, &folder, &PACKAGES) {
         return skip(
             "shell, workflows, Lua, Go, C and Makefiles",
             &format!("{error:#}"),

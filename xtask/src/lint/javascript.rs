@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 
 use super::sources::{Kind, Sources};
-use super::{Tools, install_once, skip, templates};
-use crate::command;
+use super::{Tools, skip, templates};
 use crate::project::Project;
+use crate::{command, install};
 
 const PACKAGES: [&str; 9] = [
     "eslint@10.17.0",
@@ -74,7 +74,7 @@ fn install(project: &Project, folder: &Path) -> Result<()> {
         "--ignore-scripts",
         "--prefix",
     ]);
-    install_once(project, &mut npm, folder, &PACKAGES)
+    install::once(project, &mut npm, folder, &PACKAGES)
 }
 
 /// Copies a script of `xtask/lint` into the folder of the packages, because it finds them only there.
