@@ -21,6 +21,7 @@ pub fn check(tree: &Tree, report: &mut Report) {
         let is_for_tests = [
             "server/benches/",
             "server/crates/chromium/",
+            "server/crates/test-cluster/",
             "server/crates/workspace-hack/",
             "server/fuzz/",
         ]

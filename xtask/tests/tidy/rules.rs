@@ -75,7 +75,7 @@ fn is_server_code(path: &str) -> bool {
     else {
         return path.starts_with("server/src/");
     };
-    rest.starts_with("src/") && !["protocol", "queue-engines", "chromium"].contains(&name)
+    rest.starts_with("src/") && !["protocol", "queue-engines", "chromium", "test-cluster"].contains(&name)
 }
 
 pub fn check_examples(tree: &Tree, report: &mut Report) {
@@ -155,7 +155,8 @@ fn check_portability(file: &File, report: &mut Report) {
         .iter()
         .any(|folder| file.path.starts_with(folder))
         && file.path.contains("/src/")
-        && !file.path.contains("/conformance/");
+        && !file.path.contains("/conformance/")
+        && !file.path.starts_with("server/crates/test-cluster/");
     if !is_product || file.path.starts_with("server/crates/os/") {
         return;
     }
