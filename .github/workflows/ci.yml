@@ -45,7 +45,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      # For the recent Node.js and Python in the tests of the tracers.
+      # For Kubernetes, and for the recent Node.js and Python in the tests of the tracers.
       - uses: mamba-org/setup-micromamba@v2
       # For the tracer, the packages and the accessibility check.
       - uses: actions/setup-node@v6

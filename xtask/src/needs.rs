@@ -14,7 +14,7 @@ use crate::embedded::{self, Part};
 use crate::progress::Progress;
 use crate::project::Project;
 use crate::wasm_std::WasmStd;
-use crate::{build, command, debian, dist, standalone, tracer_packages};
+use crate::{build, command, debian, dist, install, standalone, tracer_packages};
 
 /// The handlers, examples and guests. A test in `server/tests/it` with another need has this one without declaring it.
 pub const COMPONENTS: &str = "components";
@@ -25,13 +25,21 @@ const WASM_TARGET: &str = "wasm-target";
 const IMAGE: &str = "image";
 const WHEEL: &str = "wheel";
 const TRACER_PACKAGES: &str = "tracer-packages";
+const KUBERNETES: &str = "kubernetes";
 /// A machine on which nothing else of the test run is at work. The schedule provides it.
 pub const QUIET: &str = "quiet";
 /// The need of tests that run only with `--slow`, with a filter, or in the share of a commit.
 pub const SLOW: &str = "slow";
 
+/// The control plane and kubectl, from conda-forge.
+const KUBERNETES_PACKAGES: [&str; 3] = [
+    "etcd=3.4.16",
+    "kubernetes-client=1.34.3",
+    "kubernetes-server=1.34.3",
+];
+
 /// The programs, rights and downloads that a full run needs. They are probed before anything is built.
-const SYSTEM_NEEDS: [&str; 30] = [
+const SYSTEM_NEEDS: [&str; 31] = [
     "redis",
     "postgres",
     "pgbouncer",
@@ -61,6 +69,7 @@ const SYSTEM_NEEDS: [&str; 30] = [
     WASM_TARGET,
     tracer_packages::TOOLS,
     TRACER_PACKAGES,
+    KUBERNETES,
     IMAGE,
 ];
 
@@ -74,6 +83,7 @@ fn prerequisites(need: &str) -> &'static [&'static str] {
         PYPI => &[VENV],
         WHEEL => &[PYPI],
         TRACER_PACKAGES => &[PYPI, tracer_packages::TOOLS],
+        KUBERNETES => &["root", "namespaces", "mounts", "nsenter", "setpriv", "micromamba"],
         "standalone" => &[WASM_TARGET, "git"],
         "packages" => &["npm", WHEEL],
         _ => &[],
@@ -143,6 +153,12 @@ impl Needs {
             TRACER_PACKAGES => {
                 let folder = tracer_packages::install(project)?;
                 self.variables.insert("CLEAVE_TRACER_PACKAGES", folder.into());
+            }
+            KUBERNETES => {
+                let folder = project.target.join("kubernetes");
+                install::from_conda(project, &folder, &KUBERNETES_PACKAGES)?;
+                self.variables
+                    .insert("CLEAVE_KUBERNETES", folder.join("bin").into());
             }
             BROWSER => {
                 find(project, BROWSER)?;

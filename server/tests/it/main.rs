@@ -50,6 +50,7 @@ mod http_edges;
 mod image;
 mod inputs;
 mod kind_of_build;
+mod kubernetes;
 mod labs;
 mod limits;
 mod load_client;

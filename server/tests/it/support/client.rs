@@ -16,7 +16,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::runtime::Runtime;
+use tokio::runtime::{Handle, Runtime};
 
 use super::WATCHDOG;
 
@@ -32,7 +32,11 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
 
 /// Waits for a future, with the watchdog.
 pub(super) fn block_on<F: Future>(future: F) -> Result<F::Output, String> {
-    RUNTIME.block_on(async {
+    block_on_runtime(RUNTIME.handle(), future)
+}
+
+fn block_on_runtime<F: Future>(runtime: &Handle, future: F) -> Result<F::Output, String> {
+    runtime.block_on(async {
         tokio::time::timeout(WATCHDOG, future)
             .await
             .map_err(|_| "no answer".to_owned())
@@ -47,6 +51,8 @@ pub(crate) struct Client {
     typed: cleave_client::Client,
     /// They are added to each request.
     headers: Vec<(&'static str, String)>,
+    /// Replaces the shared runtime.
+    runtime: Option<Handle>,
 }
 
 /// A request to send.
@@ -140,7 +146,20 @@ impl Client {
             pool,
             typed: typed.waiting(WATCHDOG),
             headers: Vec::new(),
+            runtime: None,
         }
+    }
+
+    /// Opens its connections on another runtime, whose threads are in another network namespace.
+    pub(crate) fn on(self, runtime: &Handle) -> Self {
+        Self {
+            runtime: Some(runtime.clone()),
+            ..self
+        }
+    }
+
+    fn runtime(&self) -> &Handle {
+        self.runtime.as_ref().unwrap_or_else(|| RUNTIME.handle())
     }
 
     /// Sends a token, or the key of the node's owner, with each request.
@@ -172,7 +191,7 @@ impl Client {
 
     /// Sends a request. Returns an error only if there is no complete response.
     pub(crate) fn try_send(&self, request: Req) -> Result<Response, String> {
-        block_on(async {
+        block_on_runtime(self.runtime(), async {
             let response = self.open(request).await?;
             let (parts, body) = response.into_parts();
             let body = body
@@ -215,7 +234,7 @@ impl Client {
     /// Sends a request with the client of the command line. Panics if it fails.
     #[track_caller]
     pub(crate) fn fetch<Q, R: DeserializeOwned>(&self, endpoint: &Endpoint<Q, (), R>) -> R {
-        let response = RUNTIME.block_on(self.typed.fetch(endpoint));
+        let response = self.runtime().block_on(self.typed.fetch(endpoint));
         response.unwrap_or_else(|error| panic!("{}: {error}", endpoint.url()))
     }
 

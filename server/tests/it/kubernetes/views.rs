@@ -1,0 +1,88 @@
+//! What Cleave shows and measures on Kubernetes. It calls the nodes of Kubernetes machines.
+
+use std::collections::BTreeSet;
+
+use cleave_protocol::api::endpoints;
+
+use super::customers::PRODUCT_PAGE;
+use super::shop::{Pod, Shop, poll, require};
+
+pub(super) fn name_pods_and_machines(shop: &Shop<'_>) {
+    let pods = shop.pods();
+    let machines = BTreeSet::from_iter(pods.iter().map(|pod| pod.machine.as_str()));
+    assert!(machines.len() > 1, "the pods are not spread: {pods:#?}");
+
+    let table = shop.cleave("node ls --wide").ok().stdout;
+    for pod in &pods {
+        let names_both = |line: &str| line.contains(pod.node()) && line.contains(&pod.machine);
+        assert!(table.lines().any(names_both), "{pod:?} in:\n{table}");
+    }
+
+    let map = shop
+        .fetch(&endpoints::MAP.with("width", 1_200))
+        .expect("there is a map");
+    let machine_boxes = BTreeSet::from_iter(map.machines.iter().map(|machine| machine.name.as_str()));
+    assert_eq!(machine_boxes, machines);
+    let checkout = shop.pods_of("checkout").remove(0);
+    let handler_box = map
+        .handlers
+        .iter()
+        .find(|handler| handler.name.as_str() == "checkout");
+    assert_eq!(
+        handler_box.map(|handler| handler.node.as_str()),
+        Some(checkout.node())
+    );
+
+    traces_name_every_replica(shop, &shop.pods_of("catalog"));
+    logs_name_the_pod(shop, &shop.pods_of("email").remove(0));
+}
+
+/// This also shows that the replicas of `kubectl scale` get calls.
+fn traces_name_every_replica(shop: &Shop<'_>, replicas: &[Pod]) {
+    let mut missing = BTreeSet::from_iter(replicas.iter().map(Pod::node));
+    let mut ids = Vec::new();
+
+    poll("spans of each replica", || {
+        let confirmation = shop.customers.order(&shop.customers.client());
+        ids.push(
+            confirmation
+                .expect("the shop takes orders")
+                .header("x-trace-id")
+                .to_owned(),
+        );
+
+        // The spans of a trace arrive a moment after its response.
+        for id in ids.iter().rev().take(8) {
+            let spans = shop.fetch(&endpoints::TRACE.at(id)).map(|trace| trace.spans);
+            for row in spans.unwrap_or_default() {
+                missing.remove(row.span.node.as_str());
+            }
+        }
+        require(missing.is_empty(), || format!("none of {missing:?}"))
+    });
+}
+
+fn logs_name_the_pod(shop: &Shop<'_>, email: &Pod) {
+    poll("a log line of the e-mail's pod", || {
+        let lines = shop.fetch(&endpoints::HANDLER_LOGS.at("email"))?.items;
+        let is_there = lines.iter().any(|line| line.record.node.as_str() == email.node());
+        require(is_there, || format!("{:?}", lines.first()))
+    });
+}
+
+pub(super) fn compare(shop: &Shop<'_>) {
+    let pods = shop.pods();
+    let options = "--split catalog --rate 20 --duration 1s --json";
+    let output = shop.cleave(&format!("compare --target {PRODUCT_PAGE} {options}"));
+    // 4 says only that the machine was too busy for a measurement.
+    assert!(matches!(output.code, Some(0 | 4)), "{output:?}");
+
+    let report = output.json();
+    for (side, processes) in [("together", 1), ("catalog-apart", 2)] {
+        let placement = &report["placements"][side];
+        assert_eq!(placement["processes"], processes, "{report:#}");
+        assert!(placement["requests"].as_u64() > Some(0), "{report:#}");
+        assert_eq!(placement["errors"], 0, "{report:#}");
+    }
+    assert_eq!(shop.pods(), pods, "the sides run in home's pod");
+}
