@@ -51,6 +51,52 @@ jobs:
           # Other inputs for property tests and load tests in each run. The same value repeats them.
           PROPTEST_RNG_SEED: ${{ github.run_number }}
 
+  # The example of docs/operate/kubernetes.md. The runner has Docker, kind and kubectl.
+  kind:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    defaults:
+      run:
+        # Adds `pipefail`.
+        shell: bash
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - name: Build Cleave's image
+        run: |
+          rustup toolchain install
+          cargo xtask image
+          docker load --input target/image/cleave-*.tar
+          sudo install target/*/compact/cleave /usr/local/bin
+      - name: Run the shop
+        run: |
+          kind create cluster --wait 5m
+          kubectl config set-context --current --namespace cleave
+          cleave demo --export shop
+          cd shop
+          cleave manifests --dockerfile | docker build -t shop:1 -f - .
+          kind load docker-image shop:1
+          cleave manifests --image shop:1 | kubectl apply -f -
+          kubectl rollout status deployment cleave-ingress --timeout 10m
+      - name: Split and scale
+        run: |
+          kubectl exec cleave-home-0 -- cleave place apart --timeout 10m
+          kubectl scale deployment cleave-catalog --replicas 3
+          kubectl rollout status deployment cleave-catalog --timeout 10m
+          kubectl exec cleave-home-0 -- cleave node ls
+      - name: Send the shop's requests
+        working-directory: shop
+        run: |
+          kubectl port-forward service/cleave 8080:80 &
+          curl --fail --retry 10 --retry-connrefused http://127.0.0.1:8080/health
+          cleave load --target http://127.0.0.1:8080 --scenario scenario.toml --once
+      - name: Show the pods and their logs
+        if: failure()
+        run: |
+          kubectl describe pods
+          kubectl logs --selector app.kubernetes.io/name=cleave --prefix --tail 100
+
   fuzz:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
