@@ -41,6 +41,17 @@ pub struct Inventory {
     pub policies: Policies,
     /// The edges between the handlers, for settings that name a callee.
     pub edges: Vec<KnownEdge>,
+    /// Empty, except on Kubernetes.
+    pub pod_ingress: PodIngress,
+}
+
+/// What the pods of the ingress need beside the routes. It changes together with the versions of the handlers.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PodIngress {
+    /// See [`cleave_protocol::pod::PodOrders::ingress`].
+    pub settings: Option<String>,
+    /// Functions that they may call on other nodes, beside the handlers of HTTP requests.
+    pub calls: Vec<FunctionPath>,
 }
 
 /// The nodes that serve each handler.
@@ -122,20 +133,8 @@ pub fn build_routes(
     inventory: &Inventory,
 ) -> Routes {
     let known: BTreeSet<&NodeName> = nodes.iter().map(|node| &node.name).collect();
-    let mut handlers = Vec::new();
-    for handler in &inventory.handlers {
-        let nodes = places.get(&handler.name).into_iter().flatten();
-        for node in nodes.filter(|node| known.contains(*node)) {
-            handlers.push(HandlerRoute {
-                name: handler.name.clone(),
-                node: node.clone(),
-                artifact: handler.artifact.clone(),
-                http: handler.http,
-                limits: handler.limits,
-                grants: handler.grants.clone(),
-            });
-        }
-    }
+    let mut handlers = handler_routes(places, inventory);
+    handlers.retain(|handler| known.contains(&handler.node));
     let mut served: BTreeSet<&HandlerName> = handlers.iter().map(|handler| &handler.name).collect();
     served.extend(inventory.services.iter().map(|service| &service.name));
     let mut interfaces = inventory.interfaces.clone();
@@ -163,7 +162,27 @@ pub fn build_routes(
             stopped: inventory.stopped.clone(),
             ..inventory.policies.clone()
         }),
+        standby: Vec::new(),
+        reserved_callers: Vec::new(),
     }
+}
+
+/// Returns an entry for each handler on each of its nodes.
+pub fn handler_routes(places: &NodesByHandler, inventory: &Inventory) -> Vec<HandlerRoute> {
+    let mut handlers = Vec::new();
+    for handler in &inventory.handlers {
+        for node in places.get(&handler.name).into_iter().flatten() {
+            handlers.push(HandlerRoute {
+                name: handler.name.clone(),
+                node: node.clone(),
+                artifact: handler.artifact.clone(),
+                http: handler.http,
+                limits: handler.limits,
+                grants: handler.grants.clone(),
+            });
+        }
+    }
+    handlers
 }
 
 /// Returns the transport settings of the calls for which the routes list no edge.

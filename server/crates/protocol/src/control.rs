@@ -14,6 +14,7 @@ use crate::grants::Grants;
 use crate::log_record::LogRecord;
 use crate::name::{FunctionPath, HandlerName, InterfaceName, NodeName, QueueName};
 use crate::parts::{FileRoute, OwnedInstances, ProcessId};
+use crate::pod::{PodOrders, PodStatus};
 use crate::policy::{Policies, PolicyMetrics};
 use crate::span::Span;
 use crate::transport::{Transport, TransportConfig};
@@ -84,6 +85,10 @@ pub enum Control {
         /// Number of the request.
         number: u64,
     },
+    /// Home → pod: what it shall compile, and whether it may end.
+    PodOrders(Box<PodOrders>),
+    /// Pod → home: what it can serve.
+    PodStatus(Box<PodStatus>),
 }
 
 /// An injected fault with its number. A fault that replaces another one has a new number. It names no replica, because a
@@ -145,6 +150,32 @@ pub struct Routes {
     /// gRPC services that provide interfaces. Every node calls them itself.
     pub services: Vec<ServiceRoute>,
     pub policies: WithNames<Policies>,
+    /// Handlers that pods keep loaded and may call for, but that get no calls there. Such a pod starts, ends or is silent.
+    pub standby: Vec<HandlerRoute>,
+    /// Reserved names in which pods may call, such as `ingress`.
+    pub reserved_callers: Vec<(NodeName, HandlerName)>,
+}
+
+impl Routes {
+    /// Returns each handler on each node that must load it.
+    pub fn loaded(&self) -> impl Iterator<Item = &HandlerRoute> {
+        self.handlers.iter().chain(&self.standby)
+    }
+
+    /// Returns each node with each name in which it may call.
+    pub fn callers(&self) -> impl Iterator<Item = (&NodeName, &HandlerName)> {
+        let handlers = self.loaded().map(|handler| (&handler.node, &handler.name));
+        handlers.chain(self.reserved_callers.iter().map(|(node, name)| (node, name)))
+    }
+
+    /// Returns the pods that accept requests, as home does.
+    pub fn ingress_pods(&self) -> impl Iterator<Item = &NodeName> {
+        let ingress = HandlerName::ingress();
+        let callers = self.reserved_callers.iter();
+        callers
+            .filter(move |(_, name)| *name == ingress)
+            .map(|(node, _)| node)
+    }
 }
 
 /// A gRPC service outside of Cleave. Only `cleave-grpc` reads the details. They contain no secrets.

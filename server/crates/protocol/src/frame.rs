@@ -53,10 +53,10 @@ pub use table::{
 };
 
 /// Version of the wire protocol. All nodes must have the same. The golden bytes of the tests change only with it.
-pub const VERSION: u32 = 10;
+pub const VERSION: u32 = 11;
 
 /// ALPN protocol of the connection between two nodes. It ends with [`VERSION`].
-pub const PEER_ALPN: &[u8] = b"cleave/10";
+pub const PEER_ALPN: &[u8] = b"cleave/11";
 
 /// ALPN protocol of additional connections that carry only calls. Their first bytes have the [`VERSION`].
 pub const MUX_ALPN: &[u8] = b"cleave-lane/2";

@@ -29,6 +29,7 @@ pub mod machine;
 pub mod name;
 pub mod outcome;
 pub mod parts;
+pub mod pod;
 pub mod policy;
 pub mod profile;
 pub mod readable;

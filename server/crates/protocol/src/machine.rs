@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::control::NodeBootstrap;
 use crate::name::{FunctionPath, HandlerName, InterfaceName, MachineName, NodeName};
+use crate::pod::PodAdmission;
 
 /// Interface that agents serve to home.
 pub const INTERFACE: &str = "cleave:cluster/machine@0.1.0";
@@ -49,7 +50,7 @@ pub fn handler() -> HandlerName {
 /// Request of a machine to join the cluster, or to renew its certificate and address.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinRequest {
-    /// Join token; absent if the machine has a certificate.
+    /// Join token, or the token of a pod's service account; absent if the machine has a certificate.
     #[serde(default)]
     pub token: Option<String>,
     pub name: MachineName,
@@ -86,6 +87,8 @@ pub enum JoinReply {
         /// Certificate of the agent, in PEM.
         certificate_pem: String,
     },
+    /// The sender is a pod of this application.
+    Pod(Box<PodAdmission>),
     /// The machine may not join.
     Refused {
         /// Object, reason and remedy, for the operator of the machine.

@@ -224,6 +224,11 @@ impl HandlerName {
         platform_name!("ingress")
     }
 
+    /// Returns the caller of what a pod asks of home for itself.
+    pub fn node() -> Self {
+        platform_name!("home")
+    }
+
     /// Returns the caller of manual calls.
     pub fn cli() -> Self {
         platform_name!("cli")

@@ -257,6 +257,7 @@ fn is_allowed_from(node: &NodeName, control: &Control) -> bool {
         | Control::Credentials(_)
         | Control::Faults { .. }
         | Control::Report { .. }
+        | Control::PodOrders(_)
         | Control::Kill { .. } => *node == NodeName::home(),
         Control::Ready { .. }
         | Control::Prepared { .. }
@@ -265,6 +266,7 @@ fn is_allowed_from(node: &NodeName, control: &Control) -> bool {
         | Control::Metrics(_)
         | Control::OwnedInstances(_)
         | Control::Reported { .. }
+        | Control::PodStatus(_)
         | Control::FaultsApplied { .. } => true,
     }
 }

@@ -194,6 +194,9 @@ impl Membership {
                 is_temporary: true,
             } => Err(JoinFailure::Unreachable(reason)),
             JoinReply::Refused { reason, .. } => Err(JoinFailure::Refused(reason)),
+            JoinReply::Pod(_) => Err(JoinFailure::Refused(
+                "the home node runs on Kubernetes, and takes only its own pods".to_owned(),
+            )),
             JoinReply::Accepted {
                 authority_pem,
                 certificate_pem,

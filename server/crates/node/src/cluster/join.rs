@@ -280,7 +280,7 @@ mod tests {
         /// Returns the reason of a final refusal, or an empty text.
         async fn join(&self, attempt: JoinAttempt) -> String {
             match self.joins.join(attempt).await {
-                JoinReply::Accepted { .. } => String::new(),
+                JoinReply::Accepted { .. } | JoinReply::Pod(_) => String::new(),
                 JoinReply::Refused { reason, is_temporary } => {
                     assert!(!is_temporary, "{reason}");
                     reason

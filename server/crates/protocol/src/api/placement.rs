@@ -296,6 +296,17 @@ impl PlacementStatus {
     pub fn of_operator(&self) -> &Placement {
         self.after_tour.as_ref().unwrap_or(&self.desired)
     }
+
+    /// Returns true if pods of Kubernetes stand for nodes of the placement.
+    pub fn has_pods(&self) -> bool {
+        let mut places = self.handlers.values();
+        places.any(|place| {
+            place
+                .desired_nodes
+                .first()
+                .is_some_and(|pod| *pod != place.desired_node)
+        })
+    }
 }
 
 /// Current and desired nodes of a handler.
@@ -305,7 +316,8 @@ pub struct HandlerPlace {
     /// Node that runs it; with several replicas, the first one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
-    /// Node that should run it; with several replicas, the first one.
+    /// Node that should run it; with several replicas, the first one. On Kubernetes, it is the node that the same
+    /// placement has on one machine, and `desired_nodes` are the pods that stand for it.
     pub desired_node: NodeName,
     /// All nodes that run it.
     #[serde(default)]
@@ -336,7 +348,8 @@ impl HandlerPlace {
 
     /// Returns true if the handler runs on exactly the desired nodes, or is not meant to run.
     pub fn is_converged(&self) -> bool {
-        let is_there = self.node.as_ref() == Some(&self.desired_node) && self.nodes == self.desired_nodes;
+        let first = self.desired_nodes.first().unwrap_or(&self.desired_node);
+        let is_there = self.node.as_ref() == Some(first) && self.nodes == self.desired_nodes;
         self.is_stopped() || self.state == "serving" && is_there
     }
 }

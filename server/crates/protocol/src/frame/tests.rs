@@ -272,7 +272,7 @@ fn golden_control() {
         uds_path: "/run/a.sock".to_owned(),
     };
     let bytes = encode_to_vec(|out| encode_hello(&hello, out));
-    assert_eq!(hex(&bytes), "01110aac02a01f0b2f72756e2f612e736f636b");
+    assert_eq!(hex(&bytes), "01110bac02a01f0b2f72756e2f612e736f636b");
     assert_eq!(decode_hello(&bytes[2..]), Ok(hello));
     assert_eq!(
         hex(&encode_to_vec(|out| encode_frame(ControlKind::Drain, &[], out))),
@@ -426,6 +426,7 @@ fn control_messages_round_trip() {
         Control::FaultsApplied { generation: 3 },
         Control::Report { number: 4 },
         Control::Reported { number: 4 },
+        Control::PodStatus(Box::default()),
         Control::Kill {
             handler: HandlerName::cli(),
         },
