@@ -73,6 +73,15 @@ impl Router {
         }
     }
 
+    /// Forgets the reports of a node whose name never returns, as that of a pod. Its counts stay in the totals.
+    pub fn forget_node(&self, node: &NodeName) {
+        self.edges.forget_node(node);
+        let mut nodes = self.node_decisions.lock();
+        if let Some(ended) = nodes.reports.remove(node) {
+            add(&mut nodes.past, &ended.edges, false);
+        }
+    }
+
     /// Returns the decisions of all nodes.
     pub fn decisions(&self) -> BTreeMap<EdgeKey, PolicyStatus> {
         let own = self.export_decisions();

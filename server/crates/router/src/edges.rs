@@ -282,6 +282,11 @@ impl Edges {
         }
     }
 
+    /// Forgets the last report of a node that never returns. Its calls stay in the totals.
+    pub(crate) fn forget_node(&self, node: &NodeName) {
+        self.aggregate.lock().forget_node(node);
+    }
+
     /// Records the routes that another node has applied. Its next reports belong to their placement.
     pub fn set_node_generation(&self, node: &NodeName, generation: u64) {
         self.aggregate

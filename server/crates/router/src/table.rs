@@ -4,13 +4,15 @@
 //! nothing for a known interface name. `replica` chooses between several nodes. The table owns all cached routes, so
 //! that they are dropped together.
 
-use std::sync::Arc;
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use cleave_call::dispatch::{Call, Dispatcher};
 use cleave_call::faults::ActiveFault;
-use cleave_protocol::control::Routes;
+use cleave_protocol::api::placement::REPLICAS_MAX;
+use cleave_protocol::control::{HandlerRoute, Routes};
 use cleave_protocol::http_call::IngressRoute;
 use cleave_protocol::parts::ProcessId;
 use cleave_protocol::policy::{DefaultPolicies, EdgePolicyRoute};
@@ -242,18 +244,23 @@ impl RouteTable {
 
         // The replica of a group keeps its calls within its process, as a replicated monolith does.
         let is_local = |target: &Target| !target.transport.is_between_nodes();
-        let targets = Vec::from_iter(
+        let mut targets = Vec::from_iter(
             routes
                 .handlers
                 .iter()
                 .map(|handler| (handler, target(&handler.node))),
         );
+        choose_among_many(routes, &mut targets);
         let local = targets
             .iter()
             .filter(|(_, target)| target.as_ref().is_some_and(is_local));
         let local: FxHashSet<_> = local.map(|(handler, _)| &handler.name).collect();
+        // The ingress of a pod is one more caller in its process.
+        let has_ingress = routes
+            .ingress_pods()
+            .any(|pod| target(pod).as_ref().is_some_and(is_local));
         let stays_local = |name: &HandlerName| {
-            local.len() > 1
+            (local.len() > 1 || has_ingress)
                 && local.contains(name)
                 && routes.affinities.iter().all(|affinity| affinity.handler != *name)
         };
@@ -510,6 +517,26 @@ impl ServedHandler {
     }
 }
 
+/// A table has only the first [`REPLICAS_MAX`] replicas of a handler, and Kubernetes can start more. Each process then puts
+/// others first, so that all get calls. Replicas with an affinity keep their order, because all nodes must choose alike.
+fn choose_among_many(routes: &Routes, targets: &mut [(&HandlerRoute, Option<Target>)]) {
+    static ORDER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+
+    for replicas in targets.chunk_by_mut(|one, other| one.0.name == other.0.name) {
+        let mut affinities = routes.affinities.iter();
+        if replicas.len() > REPLICAS_MAX as usize
+            && affinities.all(|affinity| affinity.handler != replicas[0].0.name)
+        {
+            replicas.sort_by_cached_key(|(handler, target)| {
+                let is_remote = target
+                    .as_ref()
+                    .is_none_or(|target| target.transport.is_between_nodes());
+                (is_remote, ORDER.hash_one(&handler.node))
+            });
+        }
+    }
+}
+
 fn new_version() -> u64 {
     static LAST: AtomicU64 = AtomicU64::new(0);
     LAST.fetch_add(1, Ordering::Relaxed) + 1
@@ -631,6 +658,39 @@ mod tests {
         let asked = call("audit", None, "shop:email/email@0.1.3");
         let resolved = table.resolve(&asked).unwrap();
         assert_eq!(resolved.callee.as_str(), "email");
+    }
+
+    /// Returns the transport to the first of 40 replicas in the last pod, and whether it uses no other one.
+    fn transport_in_last_pod(is_ingress: bool) -> (Transport, bool) {
+        let pods = Vec::from_iter((0..40).map(|number| NodeName::parse(&format!("pod-{number}")).unwrap()));
+        let replica = |pod: &NodeName| HandlerRoute {
+            name: name("cart"),
+            node: pod.clone(),
+            artifact: String::new(),
+            http: false,
+            limits: Limits::default(),
+            grants: Default::default(),
+        };
+        let own = &pods[39];
+        let routes = Routes {
+            handlers: pods.iter().map(replica).collect(),
+            reserved_callers: Vec::from_iter(is_ingress.then(|| (own.clone(), HandlerName::ingress()))),
+            ..Routes::default()
+        };
+        let table = RouteTable::build(&routes, |node, _| {
+            Some(Target {
+                dispatcher: Arc::new(NoopDispatch),
+                transport: if node == own { Transport::Direct } else { Transport::Quic },
+            })
+        });
+        let replicas = &table.handlers[&name("cart")].replicas;
+        (replicas.transport().unwrap(), replicas.single().is_some())
+    }
+
+    #[test]
+    fn pod_beyond_the_most_replicas_knows_itself_and_its_ingress_calls_no_other() {
+        assert_eq!(transport_in_last_pod(false), (Transport::Direct, false));
+        assert_eq!(transport_in_last_pod(true), (Transport::Direct, true));
     }
 
     #[test]

@@ -80,8 +80,10 @@ impl ActiveRoutes {
         let config = rule.map_or(self.routes.transport, |edge| edge.transport);
         let from = self.first_node(&key.caller)?;
         let to = self.first_node(&key.callee)?;
+        let is_in_ingress =
+            key.caller == HandlerName::ingress() && self.routes.ingress_pods().any(|pod| *pod == to);
         let choice = match config.between_nodes {
-            _ if from == to => config.in_process,
+            _ if from == to || is_in_ingress => config.in_process,
             // A Unix socket does not reach another machine.
             TransportChoice::Uds if self.address(&from) != self.address(&to) => TransportChoice::Quic,
             choice => choice,

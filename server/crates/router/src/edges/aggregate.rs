@@ -101,6 +101,11 @@ impl Aggregate {
             .insert(node.clone(), (incarnation.max(known), report));
     }
 
+    pub(super) fn forget_node(&mut self, node: &NodeName) {
+        self.reports.remove(node);
+        self.node_generations.remove(node);
+    }
+
     /// Returns the period in which a node has made the calls that it reports now.
     fn period_of(&self, node: &NodeName) -> Option<&Period> {
         let Some(confirmed) = self.node_generations.get(node) else {
