@@ -105,6 +105,12 @@ impl Faults {
         (current.generation, applied.into_values().collect())
     }
 
+    /// Ends the faults of a former home process. The next one numbers its snapshots anew.
+    pub fn reset(&self) {
+        self.replace(u64::MAX, Vec::new());
+        self.current.lock().generation = 0;
+    }
+
     /// Replaces all faults by a snapshot of home, unless it is older than the current one. Known faults continue.
     pub fn replace(&self, generation: u64, faults: Vec<NumberedFault>) {
         let mut current = self.current.lock();

@@ -276,6 +276,11 @@ impl Service {
         Ok(Method { binding, parameters })
     }
 
+    /// Asks home for the credentials now, so that no later call needs home. Returns false if they are still missing.
+    pub async fn load_credentials(&self, deadline: Instant) -> bool {
+        !self.settings.has_credentials || self.client(deadline).await.is_ok()
+    }
+
     async fn client(&self, deadline: Instant) -> Result<&(Channel, HeaderMap), Failure> {
         if self.settings.is_withheld {
             let name = &self.route.name;

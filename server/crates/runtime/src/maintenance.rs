@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cleave_common::shutdown::Tasks;
+use cleave_protocol::{CallError, HandlerName};
 
 use super::deployed::Deployed;
 use super::instance::Instance;
@@ -76,6 +77,17 @@ impl Runtime {
                 deployed.pool.drop_all_idle();
             }
         });
+    }
+
+    /// Loads the settings of all versions now, so that no later instance needs home. Returns the handlers that lack them.
+    pub async fn load_settings(&self, deadline: Instant) -> Vec<(HandlerName, CallError)> {
+        let mut failed = Vec::new();
+        for deployed in self.all_versions() {
+            if let Err(error) = deployed.settings.load(deadline).await {
+                failed.push((deployed.name.clone(), error));
+            }
+        }
+        failed
     }
 
     pub(super) fn drop_idle(&self, now: Instant) {
