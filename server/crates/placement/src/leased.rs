@@ -34,6 +34,12 @@ impl DesiredState {
 impl PlacementController {
     /// Requests a placement for a lesson. If it is invalid, nothing changes.
     pub fn lease(&self, lesson: LessonNumber, mut placement: Placement) -> Result<Accepted, Error> {
+        if self.is_on_kubernetes() {
+            let reason =
+                "a lesson would replace the Deployments of this application; take it in `cleave demo`";
+            return Err(Error::OnKubernetes(reason.to_owned()));
+        }
+
         let places = self.status().handlers.into_values();
         let running = places.flat_map(|place| [place.nodes, place.desired_nodes]);
         let mut inherited = BTreeSet::from_iter(running.flatten());

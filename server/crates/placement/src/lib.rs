@@ -8,7 +8,8 @@
 //! - A requested placement is applied completely or not at all, and no call fails because of it.
 //! - A child exits when its stdin closes, so no process outlives home.
 //!
-//! Not here: communication between nodes, which is behind [`NodeManager`].
+//! Not here: communication between nodes, which is behind [`NodeManager`]. On Kubernetes, `cleave-kubernetes` applies
+//! each [`Request`] instead of the reconciler.
 
 pub mod child;
 pub mod children;
@@ -19,6 +20,7 @@ pub mod node_manager;
 mod participants;
 pub mod plan;
 pub mod reconciler;
+mod request;
 pub mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +37,8 @@ pub use machines::{MachineSet, ReadyMachine};
 pub use node_manager::{NodeEvent, NodeManager};
 pub use plan::{NodeSpec, PlanError};
 pub use reconciler::Reconciler;
-pub use routes::{DeployedHandler, Inventory};
+pub use request::Request;
+pub use routes::{DeployedHandler, Inventory, PodIngress};
 
 /// Reason for which a placement request was rejected.
 #[derive(Debug, thiserror::Error)]
@@ -49,6 +52,9 @@ pub enum Error {
     /// No node has this name.
     #[error("no node is called `{name}`{}", nearest.as_ref().map(|near| format!("; did you mean `{near}`?")).unwrap_or_default())]
     UnknownNode { name: NodeName, nearest: Option<String> },
+    /// Kubernetes decides that. The text has the remedy.
+    #[error("{0}")]
+    OnKubernetes(String),
 }
 
 /// The desired state: the latest accepted placement, the deployed handlers and the machines for them.
@@ -70,6 +76,10 @@ pub(crate) struct DesiredState {
     balance_count: u64,
     /// Nodes to restart, each with the generation that requested it.
     restarts: BTreeMap<NodeName, u64>,
+    /// True if Kubernetes starts and ends the nodes.
+    is_on_kubernetes: bool,
+    /// See [`Request::scaled`].
+    scaled: BTreeMap<HandlerName, u64>,
 }
 
 /// The placement of the start. It is configuration, so a handler that is removed and deployed again returns to its place.
@@ -134,6 +144,8 @@ impl DesiredState {
     fn replace_placement(&mut self, mut placement: Placement) -> Result<(), Vec<PlanError>> {
         self.check(&mut placement)?;
 
+        let before = std::mem::take(&mut self.placement).replicas;
+        self.record_scaled(|name| before.get(name) != placement.replicas.get(name));
         self.balance_count += 1;
         self.placement = placement;
         self.configured = None;
@@ -197,6 +209,8 @@ impl PlacementController {
             machines: Arc::default(),
             balance_count: 0,
             restarts: BTreeMap::new(),
+            is_on_kubernetes: false,
+            scaled: BTreeMap::new(),
         };
         Self::requesting(desired, file)
     }
@@ -215,6 +229,7 @@ impl PlacementController {
             lease_end_generation: None,
             inventory: Arc::new(inventory),
             restarts: BTreeMap::new(),
+            is_on_kubernetes: false,
             ..self.desired.borrow().clone()
         };
         desired
@@ -269,7 +284,7 @@ impl PlacementController {
 
     /// Sets the number of replicas of some handlers, and keeps everything else.
     pub fn scale(&self, replicas: &BTreeMap<HandlerName, u32>) -> Result<Accepted, Error> {
-        self.update(|desired| {
+        let scaled = self.update(|desired| {
             let mut placement = desired.placement.clone();
             placement
                 .replicas
@@ -283,10 +298,24 @@ impl PlacementController {
                 &members,
                 children_max,
             )?;
+            desired.record_scaled(|name| replicas.contains_key(name));
             desired.placement = placement;
             desired.configured = None;
             desired.leased = None;
             Ok(())
+        });
+
+        let is_on_home = |refusal: &PlanError| match refusal {
+            PlanError::ReplicaNotAlone { node, .. } => *node == NodeName::home(),
+            _ => false,
+        };
+        scaled.map_err(|error| match &error {
+            Error::Rejected { refusals } if self.is_on_kubernetes() && refusals.iter().any(is_on_home) => {
+                Error::OnKubernetes(format!(
+                    "{error}; for more pods of the ingress, use `kubectl scale`"
+                ))
+            }
+            _ => error,
         })
     }
 
@@ -312,6 +341,7 @@ impl PlacementController {
         if *node == NodeName::home() {
             return Err(Error::CannotDrainHome);
         }
+        self.refuse_pod(node, "")?;
         let status = self.status.borrow().clone();
         let nodes: Vec<&str> = status
             .handlers

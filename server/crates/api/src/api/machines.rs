@@ -99,7 +99,11 @@ pub(super) async fn revoke_token(
 }
 
 fn cluster(app: &AppState) -> Result<&dyn MachineApi, ApiError> {
-    let detail = "this node has no cluster; start it with `cleave up --listen IP:7443`";
+    let detail = if app.placement.is_on_kubernetes() {
+        "Kubernetes manages the machines of this node; see `kubectl get nodes` and `kubectl drain`"
+    } else {
+        "this node has no cluster; start it with `cleave up --listen IP:7443`"
+    };
     app.machines
         .as_deref()
         .ok_or_else(|| ApiError::no_cluster(detail))

@@ -88,6 +88,10 @@ impl Home {
         let Some(place) = status.handlers.get(name).filter(|place| !place.nodes.is_empty()) else {
             return Ok(false);
         };
+        for node in place.nodes.iter().filter(|node| **node != NodeName::home()) {
+            let refused = self.placement.refuse_pod(node, "");
+            refused.map_err(|error| Rejection::new(format!("`{name}` runs in a pod"), error.to_string()))?;
+        }
         for node in &place.nodes {
             let outcome = if *node == NodeName::home() {
                 self.redeploy(name)
