@@ -164,9 +164,7 @@ impl Input<'_> {
             obstacles.note(warning);
         }
 
-        Ok(groups(&plan, |handler| {
-            self.config.has_local_data(self.handlers.file_of(handler))
-        }))
+        Ok(groups(&plan, |handler| self.config.has_local_data(handler)))
     }
 
     /// Returns the variables that the Secret must have, and says how to create it.

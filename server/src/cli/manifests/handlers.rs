@@ -1,9 +1,11 @@
 //! `Handlers`: the handlers that home will find in the image, with the parts of composed files.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use cleave_config::Config;
+use cleave_kubernetes::names::NODE_PORT;
 use cleave_node::parts::{inner_labels, part_name};
 use cleave_node::{folder, quoted};
 use cleave_placement::plan::Member;
@@ -17,8 +19,8 @@ use crate::cli::error::{Error, failed};
 pub(super) struct Handlers {
     pub(super) folder: PathBuf,
     pub(super) files: BTreeMap<HandlerName, PathBuf>,
-    /// The inner parts, each with the handler of its file.
-    parts: BTreeMap<HandlerName, HandlerName>,
+    /// The inner parts of composed files.
+    parts: BTreeSet<HandlerName>,
 }
 
 impl Handlers {
@@ -27,7 +29,7 @@ impl Handlers {
         let mut handlers = Self {
             folder: data.join("handlers"),
             files: BTreeMap::new(),
-            parts: BTreeMap::new(),
+            parts: BTreeSet::new(),
         };
         handlers.add_files(obstacles);
         handlers.check_builds(config, obstacles)?;
@@ -57,13 +59,8 @@ impl Handlers {
         self.names().map(member).collect()
     }
 
-    /// Returns the handler whose file and grants a handler has.
-    pub(super) fn file_of<'n>(&'n self, handler: &'n HandlerName) -> &'n HandlerName {
-        self.parts.get(handler).unwrap_or(handler)
-    }
-
     fn names(&self) -> impl Iterator<Item = &HandlerName> {
-        self.files.keys().chain(self.parts.keys())
+        self.files.keys().chain(&self.parts)
     }
 
     fn add_files(&mut self, obstacles: &mut Obstacles) {
@@ -81,16 +78,20 @@ impl Handlers {
     }
 
     fn add_parts(&mut self, config: &Config, obstacles: &mut Obstacles) {
+        // Home will be in a cluster, where some files stay whole.
+        let mut config = config.clone();
+        config.cluster.listen = Some((Ipv4Addr::UNSPECIFIED, NODE_PORT).into());
+
         for (whole, path) in &self.files {
-            let labels = inner_labels(path, whole, config).unwrap_or_else(|rejection| {
+            let labels = inner_labels(path, whole, &config).unwrap_or_else(|rejection| {
                 obstacles.forbid(format!("`{}`: {rejection}", path.display()));
                 Vec::new()
             });
             for label in labels {
                 let is_taken =
-                    |name: &HandlerName| self.files.contains_key(name) || self.parts.contains_key(name);
+                    |name: &HandlerName| self.files.contains_key(name) || self.parts.contains(name);
                 let name = part_name(whole, &label, is_taken);
-                self.parts.insert(name, whole.clone());
+                self.parts.insert(name);
             }
         }
     }

@@ -92,8 +92,8 @@ fn check_machines(config: &Config, obstacles: &mut Obstacles) {
             "`[store]` is for a standby home node, but Kubernetes restarts the only one with its volume; remove the section",
         );
     }
-    if config.cluster != Config::default().cluster {
-        obstacles.note("`[cluster]` has no effect, because Kubernetes assigns addresses and notices lost machines; remove it");
+    if config.cluster.listen.is_some() {
+        obstacles.note("`cluster.listen` has no effect, because Kubernetes assigns the addresses; remove it");
     }
     for handler in config.machines.keys() {
         obstacles.note(format!(
@@ -244,7 +244,7 @@ mod tests {
                 "`handler.cart.sockets`",
             ),
             ("[queue]\nengine = 'redis://localhost'", "`queue.engine`"),
-            ("[cluster]\nlisten = '10.0.0.1'", "`[cluster]`"),
+            ("[cluster]\nlisten = '10.0.0.1'", "`cluster.listen`"),
             ("[ingress]\nlisten = '0.0.0.0:80'", "`ingress.listen`"),
             ("[otlp]\nlisten = '127.0.0.1:4318'", "`otlp.listen`"),
             ("[otlp]\nexport = 'http://127.0.0.1:14318'", "`otlp.export`"),
