@@ -3,9 +3,7 @@
 //! Not here: intervals and verdicts, which `cleave_common::statistics` calculates.
 
 pub mod bottleneck;
-pub(crate) mod distribution;
 pub mod knee;
 pub mod rounds;
 pub mod services;
-pub(crate) mod timeline;
 pub mod totals;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use cleave_load_analysis::latency::timeline::{BlockTimeline, TimeSlice};
 use serde::{Deserialize, Serialize};
 
 use crate::reports::plan::PeakPlan;
-use crate::statistics::timeline::{BlockTimeline, TimeSlice};
 
 /// What a measurement with a peak found, in addition to the usual results.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

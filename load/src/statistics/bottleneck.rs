@@ -1,6 +1,7 @@
 //! Decides from counts and times if the target or the load generator itself was too slow.
 
 use cleave_common::open_files;
+use cleave_load_analysis::latency::distribution::Distribution;
 use cleave_load_generator::client::Failure;
 use cleave_load_generator::recorder::{Recorder, Times};
 use cleave_load_generator::worker_thread::BUSY_SHARE;
@@ -8,7 +9,6 @@ use cleave_report::format;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
-use crate::statistics::distribution::Distribution;
 use crate::statistics::totals::{BlockTotals, PlacementTotals};
 
 /// Allowed lateness: name and quantile of a percentile, a limit in ns, and a limit as a share of the response time. The

@@ -10,11 +10,11 @@
 use std::fmt;
 
 use cleave_common::statistics::{Difference, Estimate, OBSERVATIONS_MIN, Test};
+use cleave_load_analysis::latency::distribution::Distribution;
 use cleave_load_generator::recorder::quantile_of_timed;
 use cleave_report::format;
 use serde::{Deserialize, Serialize};
 
-use crate::statistics::distribution::Distribution;
 use crate::statistics::totals::PlacementTotals;
 
 /// Loads to measure, as shares of the rate that the bracket found.

@@ -7,10 +7,10 @@
 use std::time::Duration;
 
 use cleave_common::statistics::{Difference, OBSERVATIONS_MIN, Test};
+use cleave_load_analysis::latency::distribution::{Distribution, has_quantile};
 use cleave_load_generator::timeline::SLICES_MAX;
 use cleave_load_model::schedule::splitmix64;
 
-use crate::statistics::distribution::{Distribution, has_quantile};
 use crate::statistics::totals::BlockTotals;
 
 /// Share of the time limit for measuring the capacities.

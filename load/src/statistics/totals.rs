@@ -2,6 +2,8 @@
 
 use std::ops::Add;
 
+use cleave_load_analysis::latency::distribution::Distribution;
+use cleave_load_analysis::latency::timeline::BlockTimeline;
 use cleave_load_analysis::statements::TracedStatements;
 use cleave_load_analysis::traced_calls::TracedCalls;
 use cleave_load_generator::capacity::CapacityOutcome;
@@ -16,9 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::node::edges::TracedPeriod;
 use crate::node::query_counter::QueryCounts;
 use crate::node::server_stats::{ServerStats, Traffic};
-use crate::statistics::distribution::Distribution;
 use crate::statistics::services::{Period, ServiceTotals};
-use crate::statistics::timeline::BlockTimeline;
 
 /// Totals of one placement.
 #[derive(Debug, Clone, Default)]

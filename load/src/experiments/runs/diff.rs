@@ -14,6 +14,8 @@ use cleave_common::statistics::exact::Failures;
 use cleave_common::statistics::{
     Difference, Estimate, OBSERVATIONS_MIN, Series, Test, Verdict, mean, standard_deviation,
 };
+use cleave_load_analysis::latency::distribution::has_quantile;
+use cleave_load_analysis::latency::timeline::TimeSlice;
 use cleave_load_generator::open_loop::PARTS;
 use cleave_load_model::secrets::is_original;
 use cleave_protocol::api::load_tests::LoadWarningKind;
@@ -23,8 +25,6 @@ use cleave_report::format;
 use crate::reports::calls::OperationCalls;
 use crate::reports::diff::{CallsDiff, Change, CostChange, Metric, MetricDiff, PlacementDiff, RunDiff};
 use crate::reports::report::{PlacementResult, Report};
-use crate::statistics::distribution::has_quantile;
-use crate::statistics::timeline::TimeSlice;
 
 /// Default of [`Baseline::tolerance`].
 pub const TOLERANCE: f64 = 0.1;

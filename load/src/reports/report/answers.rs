@@ -1,12 +1,12 @@
 //! The answer for each operation, in words and as bars: it takes longer, less time, the same time, or that is not decided.
 
 use cleave_common::statistics::Verdict;
+use cleave_load_analysis::latency::distribution::has_quantile;
 use cleave_protocol::api::load_tests::{OperationAnswer, OperationChange};
 use cleave_report::document::{Bar, BarGroup};
 use cleave_report::format::{self, MeasuredChange};
 
 use super::{ComparedMetric, ComparedOperation, Comparison, PlacementResult, Report, edges};
-use crate::statistics::distribution::has_quantile;
 
 const TOO_FEW: &str = "too few samples";
 
@@ -266,9 +266,9 @@ fn percentile_bars(placement: &PlacementResult) -> Vec<BarGroup> {
 #[cfg(test)]
 mod tests {
     use cleave_common::statistics::Test;
+    use cleave_load_analysis::latency::distribution::Distribution;
 
     use super::*;
-    use crate::statistics::distribution::Distribution;
     use crate::statistics::totals::{BlockTotals, PlacementTotals};
 
     /// Returns a placement whose only operation takes these times in its rounds.

@@ -1,10 +1,10 @@
 //! Latency over the recorded time. It shows a stall, a slow start or a target that becomes slower.
 
+use cleave_load_analysis::latency::timeline::TimeSlice;
 use cleave_report::document::{Axis, Chart, Series, Style};
 use cleave_report::format;
 
 use super::Report;
-use crate::statistics::timeline::TimeSlice;
 
 /// Largest number of placements whose medians are drawn too. More lines would hide each other.
 const MEDIANS_MAX: usize = 2;

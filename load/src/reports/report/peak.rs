@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use cleave_load_analysis::latency::timeline::TimeSlice;
 use cleave_load_generator::progress::measured_duration;
 use cleave_load_generator::recorder::nanos;
 use cleave_report::document::{Section, Series, Style, Table};
@@ -10,7 +11,6 @@ use cleave_report::format;
 
 use super::{Report, over_time};
 use crate::reports::peak::{PeakReport, PeakSide};
-use crate::statistics::timeline::TimeSlice;
 
 /// Returns the answer as sentences, the most important first.
 pub(super) fn sentences(peak: &PeakReport) -> Vec<String> {

@@ -2,6 +2,7 @@
 
 use cleave_common::statistics::Verdict;
 use cleave_load_analysis::traced_calls::{AwaitedCalls, EdgeStats};
+use hdrhistogram::Histogram;
 
 use super::*;
 use crate::reports::report::levels::LevelResult;

@@ -1,12 +1,12 @@
 //! Searches on a simulated server with a known knee.
 
+use cleave_load_analysis::latency::timeline::BlockTimeline;
 use cleave_load_generator::timeline::Timeline;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
 use super::*;
 use crate::reports::report::levels;
-use crate::statistics::timeline::BlockTimeline;
 use crate::statistics::totals::BlockTotals;
 
 fn exponential(rng: &mut ChaCha8Rng, rate_per_s: f64) -> f64 {

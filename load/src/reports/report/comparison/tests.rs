@@ -1,9 +1,9 @@
 //! Simulated rounds of blocks with a known truth. They end after a fixed number, or at a look as a rehearsal does.
 
 use cleave_common::splitmix64::{INCREMENT, mix, to_unit_f64};
+use cleave_load_analysis::latency::distribution::Distribution;
 
 use super::*;
-use crate::statistics::distribution::Distribution;
 use crate::statistics::rounds::PRECISION_OF_FIRST_ANSWER;
 
 /// Median time of the base on a machine of usual speed.

@@ -1,8 +1,9 @@
 //! Simulated turns with a known truth, which end by the rule of a real comparison.
 
+use cleave_load_analysis::latency::distribution::Distribution;
+
 use super::tests::Noise;
 use super::*;
-use crate::statistics::distribution::Distribution;
 use crate::statistics::totals::Turn;
 
 const RUNS: usize = 400;

@@ -5,7 +5,7 @@
 use cleave_load_generator::timeline::{SLICES_MAX, Slice, Timeline};
 use serde::{Deserialize, Serialize};
 
-use crate::statistics::distribution::Distribution;
+use super::distribution::Distribution;
 
 /// Average number of requests that a slice of a report should have.
 const SLICE_REQUESTS: u64 = 100;

@@ -18,6 +18,18 @@ impl Distribution {
         Self(values.collect())
     }
 
+    /// Creates a distribution of exact values.
+    #[cfg(any(test, feature = "test-util"))]
+    pub fn from_values(mut values: Vec<u64>) -> Self {
+        values.sort_unstable();
+        let mut count = 0;
+        let groups = values.chunk_by(|a, b| a == b).map(|equal| {
+            count += equal.len() as u64;
+            (equal[0], count)
+        });
+        Self(groups.collect())
+    }
+
     /// Returns the number of recorded values.
     pub fn count(&self) -> u64 {
         self.0.last().map_or(0, |value| value.1)
@@ -80,20 +92,6 @@ pub fn has_quantile(requests: u64, quantile: f64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    impl Distribution {
-        /// Creates a distribution of exact values.
-        #[cfg(test)]
-        pub fn from_values(mut values: Vec<u64>) -> Self {
-            values.sort_unstable();
-            let mut count = 0;
-            let groups = values.chunk_by(|a, b| a == b).map(|equal| {
-                count += equal.len() as u64;
-                (equal[0], count)
-            });
-            Self(groups.collect())
-        }
-    }
     use cleave_load_generator::recorder::histogram;
 
     #[test]
