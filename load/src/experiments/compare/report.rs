@@ -173,7 +173,7 @@ impl<B: Blocks> Run<'_, B> {
             knee,
             ..self.driver.report(plan, totals)
         };
-        report.use_medians_of_rounds();
+        report.unify_percentiles();
         report.withdraw_process_variation();
         if report.interrupted {
             // Whoever stops at a pleasing moment would otherwise choose the verdict.

@@ -462,6 +462,30 @@ async fn side_has_one_median_in_all_comparisons_and_in_the_list() {
 }
 
 #[tokio::test]
+async fn percentile_has_one_value_in_stopped_and_finished_runs() {
+    for deployment in [Some(3), Some(11), None] {
+        let noisy = World {
+            deployment,
+            ..world(&[10.0, 20.0], 0.4)
+        };
+        let (mut report, _) = simulate(noisy, |_| {}).await;
+        // A round that was stopped changes only the percentiles of all requests.
+        let of_level = report.levels[0].placements[1].latency_ns.as_mut().unwrap();
+        of_level.p99 += 1_000_000;
+        report.placements[1].latency_ns.as_mut().unwrap().p99 += 1_000_000;
+        report.unify_percentiles();
+
+        let side = &report.placements[1];
+        let latency = side.latency_ns.unwrap();
+        assert_eq!(side.operations[0].duration_ns.unwrap().p50, latency.p50);
+        for comparison in [&report.comparisons[0], &report.levels[0].comparisons[0]] {
+            let value = |name| comparison.metric(name).unwrap().other as u64;
+            assert_eq!((value("p50"), value("p99")), (latency.p50, latency.p99));
+        }
+    }
+}
+
+#[tokio::test]
 async fn only_operation_has_the_verdict_of_all_requests() {
     let (report, _) = simulate(world(&[20.0, 20.0], 0.3), |compare| compare.options.seed = 1).await;
     let comparison = &report.comparisons[0];

@@ -228,7 +228,7 @@ impl Run<'_> {
             comparisons: (1..totals.len()).map(|side| self.comparison(side)).collect(),
             ..self.driver.report(plan, totals)
         };
-        report.use_medians_of_rounds();
+        report.unify_percentiles();
         report
     }
 

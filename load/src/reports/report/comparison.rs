@@ -146,10 +146,13 @@ impl Comparison {
             .differences
             .iter_mut()
             .find(|metric| metric.quantity == "p50");
-        if let (true, [only], Some(median)) = (is_one_step, self.operations.as_slice(), median)
-            && median.interval.is_some()
-        {
-            median.clone_from(&only.metric);
+        if let (true, [only], Some(median)) = (is_one_step, self.operations.as_slice(), median) {
+            if median.interval.is_some() {
+                median.clone_from(&only.metric);
+            } else {
+                (median.base, median.other) = (only.metric.base, only.metric.other);
+                median.difference = median.difference.and(only.metric.difference);
+            }
         }
         if is_shedding(base) || is_shedding(other) {
             self.withdraw_verdicts();
@@ -280,6 +283,11 @@ impl ComparedMetric {
     /// Returns the unit of the values, in ns.
     pub fn unit_ns(&self) -> f64 {
         if self.quantity == CPU { 1e9 } else { 1.0 }
+    }
+
+    /// Returns true for p90 and p99. They are those of a typical round if they have a difference, else of all requests.
+    pub(super) fn is_tail(&self) -> bool {
+        matches!(self.quantity.as_str(), "p90" | "p99")
     }
 
     /// Returns true if there is a verdict, and a difference is known within this share of itself.

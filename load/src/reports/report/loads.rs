@@ -16,7 +16,8 @@ pub(super) fn sections(report: &Report) -> Vec<Section> {
             ),
             (
                 "metric",
-                "What is compared: a percentile of the latency, or the CPU time.",
+                "What is compared: a percentile of the latency, or the CPU time. A percentile per round is the average of \
+                 the rounds' own, without the extreme ones.",
             ),
             ("#from", "The value in the first placement."),
             ("#to", "The value in the other placement."),
@@ -42,9 +43,10 @@ pub(super) fn sections(report: &Report) -> Vec<Section> {
                     let [ratio, low, high] = [ratio, low, high].map(format::ratio);
                     format!("{ratio} × ({low} to {high})")
                 });
+                let scope = if metric.is_tail() && metric.difference.is_some() { " per round" } else { "" };
                 table.row([
                     format::significant(level.rate_per_s),
-                    metric.quantity.replace('_', " ").replace("cpu", "CPU"),
+                    metric.quantity.replace('_', " ").replace("cpu", "CPU") + scope,
                     format::duration_f64(metric.base * metric.unit_ns()),
                     format::duration_f64(metric.other * metric.unit_ns()),
                     ratio.unwrap_or_default(),

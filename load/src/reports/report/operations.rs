@@ -9,8 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Latency, PlacementResult, Report};
 
-const POOLED: &str = "p50 is the median that the comparison uses. The other percentiles are of all rounds together, and \
-                      can differ from those of the comparison.";
+const POOLED: &str = "p50 is the median that the comparison uses. The other percentiles are of all requests.";
 
 /// Stats of one operation.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -446,7 +446,7 @@ fn ratios_match_their_columns() {
             .map(|line| Vec::from_iter(line.split_whitespace()).join(" ")),
     );
     for row in [
-        "150 p99 2.00 ms 5.00 ms 2.50 × (1.75 to 3.25) longer",
+        "150 p99 per round 2.00 ms 5.00 ms 2.50 × (1.75 to 3.25) longer",
         "300 CPU per request 1.00 ms 3.00 ms 3.00 × (2.00 to 4.00) longer",
     ] {
         assert!(rows.iter().any(|found| found == row), "{text}");
