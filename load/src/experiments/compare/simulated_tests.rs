@@ -426,7 +426,7 @@ async fn report_has_only_the_rounds_before_a_change() {
         assert!(report.is_cut_short());
         let title = report.to_document().title;
         assert!(
-            title.starts_with("Stopped early. ") && title.contains("too few to tell"),
+            title.starts_with("Stopped early. ") && title.contains("an unfinished run gives no verdict"),
             "{title}"
         );
         for side in &report.placements {

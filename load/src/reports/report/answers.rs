@@ -97,7 +97,7 @@ pub(super) fn change_in(report: &Report, comparison: &Comparison, metric: &Compa
         _ if !is_withdrawn(metric) => change(metric),
         Some(Rejection::GeneratorLimited) => "not valid: generator-limited".to_owned(),
         Some(Rejection::Shed(_)) => "not valid: requests shed".to_owned(),
-        None if report.interrupted => "stopped early".to_owned(),
+        None if report.interrupted => "no verdict".to_owned(),
         None => change(metric),
     }
 }
@@ -115,11 +115,6 @@ pub(super) fn why_unknown(report: &Report, comparison: &Comparison) -> String {
         );
     }
 
-    let requests = format::plural(
-        sides.iter().map(|side| side.requests).sum(),
-        "request",
-        "requests",
-    );
     match rejection(report, comparison) {
         Some(Rejection::GeneratorLimited) => {
             "the measurements are not valid, because the load generator was the bottleneck".to_owned()
@@ -128,7 +123,8 @@ pub(super) fn why_unknown(report: &Report, comparison: &Comparison) -> String {
             format!("the measurements are not valid, because {side} shed requests")
         }
         None if report.interrupted && report.resilience.is_none() => {
-            format!("the run was stopped after {requests}, too few to tell")
+            // Its intervals hold only at the end that the rule chooses, however many requests it has.
+            "an unfinished run gives no verdict".to_owned()
         }
         None => "there are too few measurements for a result".to_owned(),
     }

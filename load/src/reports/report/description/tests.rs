@@ -154,10 +154,9 @@ fn only_rejected_measurements_are_called_not_valid() {
     }
 
     let title = report.summary().title;
-    assert!(
-        title.contains("stopped after 24 requests, too few to tell"),
-        "{title}"
-    );
+    assert!(title.contains("an unfinished run gives no verdict"), "{title}");
+    assert_eq!(title.to_lowercase().matches("stopped").count(), 1, "{title}");
+    assert!(!title.contains("too few"), "{title}");
     assert!(!report.to_document().to_text().contains("valid"));
 
     report.generator.limited = true;
