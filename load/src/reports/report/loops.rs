@@ -74,22 +74,20 @@ pub(super) fn sentence_of_cut(ranking: &Ranking) -> Option<String> {
     let (cut, found) = of_callee.unwrap_or((best, first));
     let share = (found.spare_calls / cut.crossing_calls).min(1.0);
 
-    let time = cut
-        .time
-        .filter(|time| time.interval_ns.is_some_and(|(low, _)| low > 0.0));
-    let saving = match time {
-        Some(time) => {
-            let [saved, added] = [share * time.added_ns, time.added_ns].map(format::duration_f64);
-            format!(
-                "≈{saved} of the {added} that the cut {} adds to an average request",
-                cut.cut
-            )
-        }
-        None => format!(
-            "{} of the calls across the cut {}",
-            format::whole_percent(share),
-            cut.cut
+    let name = format!("the cut \"{}\"", cut.cut);
+    let part = |ns: f64| format::duration_f64(share * ns);
+    let saving = match cut.time.map(|time| (time.added_ns, time.interval_ns)) {
+        Some((added_ns, Some((low_ns, _)))) if low_ns > 0.0 => format!(
+            "≈{} of the {} that {name} adds to an average request",
+            part(added_ns),
+            format::duration_f64(added_ns)
         ),
+        Some((_, Some((_, high_ns)))) if high_ns > 0.0 => format!(
+            "up to ≈{} of the {} that {name} adds to an average request",
+            part(high_ns),
+            format::duration_bound(high_ns)
+        ),
+        _ => format!("{} of the calls across {name}", format::whole_percent(share)),
     };
     Some(format!(
         "N+1: {} {} {} times in a loop. One call for all would save {saving}.",

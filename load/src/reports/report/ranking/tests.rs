@@ -221,9 +221,13 @@ fn first_screen_says_what_batching_saves_of_the_time_that_a_cut_adds() {
     for (added_ms, saving) in [
         (
             2.0,
-            "≈1.60 ms of the 2.00 ms that the cut stock adds to an average request.",
+            "≈1.60 ms of the 2.00 ms that the cut \"stock\" adds to an average request.",
         ),
-        (0.05, "80 % of the calls across the cut stock."),
+        (
+            0.05,
+            "up to ≈120 µs of the <150 µs that the cut \"stock\" adds to an average request.",
+        ),
+        (-0.5, "80 % of the calls across the cut \"stock\"."),
     ] {
         let chatty = RankedCut {
             crossing_calls: 25.0,
