@@ -486,6 +486,21 @@ async fn percentile_has_one_value_in_stopped_and_finished_runs() {
 }
 
 #[tokio::test]
+async fn run_that_misses_its_goal_of_precision_says_so() {
+    let (mut report, _) = simulate(world(&[10.0, 20.0], 0.01), |_| {}).await;
+    let expected = [
+        "goal of knowing the difference to within 10 %",
+        "a longer --duration",
+    ];
+    let text = report.to_document().to_text();
+    assert!(!expected.iter().any(|part| text.contains(part)), "{text}");
+
+    report.comparisons[0].operations[0].metric.interval = Some((7.9e6, 12.1e6));
+    let screen = report.to_document().to_screen();
+    assert!(expected.iter().all(|part| screen.contains(part)), "{screen}");
+}
+
+#[tokio::test]
 async fn only_operation_has_the_verdict_of_all_requests() {
     let (report, _) = simulate(world(&[20.0, 20.0], 0.3), |compare| compare.options.seed = 1).await;
     let comparison = &report.comparisons[0];

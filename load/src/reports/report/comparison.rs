@@ -232,16 +232,11 @@ impl Comparison {
         let ranked = self.ranked(is_asked);
         let metrics = || ranked.iter().map(|operation| &operation.metric);
         let size = |metric: &ComparedMetric| (metric.other - metric.base).abs();
-        let is_narrow = |metric: &ComparedMetric| {
-            let allowed = (PRECISION * size(metric)).max(PRECISION_OF_TIME * metric.base);
-            metric
-                .interval
-                .is_some_and(|(low, high)| high - low <= 2.0 * allowed)
-        };
 
         // An open answer could still turn out to be the largest change.
         let largest = metrics().max_by(|a, b| size(a).total_cmp(&size(b)));
-        metrics().next().is_some_and(is_narrow) && largest.is_some_and(is_narrow)
+        metrics().next().is_some_and(ComparedMetric::meets_goal)
+            && largest.is_some_and(ComparedMetric::meets_goal)
     }
 
     pub(crate) fn metric_of(&self, quantity: &str, difference: Difference, rounds: usize) -> ComparedMetric {
@@ -288,6 +283,13 @@ impl ComparedMetric {
     /// Returns true for p90 and p99. They are those of a typical round if they have a difference, else of all requests.
     pub(super) fn is_tail(&self) -> bool {
         matches!(self.quantity.as_str(), "p90" | "p99")
+    }
+
+    /// Returns true if the interval is as narrow as turns try to make it.
+    pub(super) fn meets_goal(&self) -> bool {
+        let allowed = (PRECISION * (self.other - self.base).abs()).max(PRECISION_OF_TIME * self.base);
+        self.interval
+            .is_some_and(|(low, high)| high - low <= 2.0 * allowed)
     }
 
     /// Returns true if there is a verdict, and a difference is known within this share of itself.

@@ -307,6 +307,8 @@ impl Report {
             .sizes
             .as_ref()
             .is_some_and(|sizes| sizes.rate_per_s.is_none());
+        let is_imprecise = |comparison: &Comparison| summary::missed_goal(self, comparison).is_some();
+        let needs_time = !has_failed && self.knee.is_none() && self.ended_by().is_none() && !self.interrupted;
         let options = [
             ("--size-for RATE for cores and replicas", lacks_rate),
             ("more --users", self.generator.ran_out_of_users),
@@ -314,13 +316,10 @@ impl Report {
                 "a lower --rate",
                 is_too_fast && self.knee.is_none() && self.ranking.is_none(),
             ),
+            ("a longer --duration", needs_time && is_undecided),
             (
-                "a longer --duration",
-                !has_failed
-                    && self.knee.is_none()
-                    && self.ended_by().is_none()
-                    && !self.interrupted
-                    && is_undecided,
+                "a longer --duration for more precision",
+                needs_time && !is_undecided && self.comparisons.iter().any(is_imprecise),
             ),
         ];
         options

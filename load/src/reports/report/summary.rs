@@ -12,7 +12,9 @@ use super::comparison::CPU;
 use super::{
     ComparedOperation, Comparison, PlacementResult, Report, answers, edges, memory, peak, ranking, variation,
 };
+use crate::reports::plan::Measurement;
 use crate::reports::scale;
+use crate::statistics::rounds::PRECISION;
 
 const CPU_UNKNOWN: &str = "not known, because of other traffic";
 const ONLY_OWN_HOPS: &str =
@@ -69,6 +71,7 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
         costs.splice(at..at, calls);
         sentences.extend(variation::sentence(report, comparison));
         sentences.extend(costs);
+        sentences.extend(missed_goal(report, comparison));
 
         // What only an undecided run has comes later, so that it displaces none of these from one screen.
         sentences.extend(operation.and_then(|operation| traced_cost(report, comparison, operation)));
@@ -76,6 +79,22 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
         sentences.extend(deliveries(base, other));
     }
     sentences
+}
+
+/// Says that the turns ended before the difference of the headline was precise. Blocks have no such goal.
+pub(super) fn missed_goal(report: &Report, comparison: &Comparison) -> Option<String> {
+    let measurement = &report.plan.as_ref()?.measurement;
+    let has_goal = matches!(measurement, Measurement::Comparison(plan) if plan.takes_turns);
+    let ranked = answers::ranked(report, comparison);
+    let metric = &ranked.first()?.metric;
+
+    (has_goal && metric.verdict.has_winner() && !metric.meets_goal()).then(|| {
+        let of = in_side(report, &comparison.other);
+        format!(
+            "The run ended before its goal of knowing the difference{of} to within {}.",
+            format::whole_percent(PRECISION)
+        )
+    })
 }
 
 /// Gives the time that the calls add to an operation whose own time varies too much for a verdict.
@@ -221,11 +240,7 @@ fn resources(
     base: &PlacementResult,
     other: &PlacementResult,
 ) -> Vec<String> {
-    let of = if report.comparisons.len() > 1 {
-        format!(" in {}", other.name)
-    } else {
-        String::new()
-    };
+    let of = in_side(report, &other.name);
     let label = cpu_label(&[base, other]);
     let cpu = comparison.metric(CPU).map(|cpu| {
         let [from, to] = [cpu.base, cpu.other].map(|seconds| format::duration_f64(seconds * 1e9));
@@ -248,6 +263,11 @@ fn resources(
     cpu.into_iter()
         .chain((!sizes.is_empty()).then(|| sizes.join(" ")))
         .collect()
+}
+
+/// Names a side, if several are compared with the base.
+fn in_side(report: &Report, name: &str) -> String {
+    if report.comparisons.len() > 1 { format!(" in {name}") } else { String::new() }
 }
 
 /// Says how the CPU time is divided, if that matters. A side would look cheap if the requests that it refuses counted.
