@@ -22,7 +22,9 @@ pub(super) async fn run(driver: &mut Driver<'_>, name: &str, users: usize) -> bo
     let users = users.min(driver.options.users);
     let has_ceased = driver.stop.or_stopped(send_bursts(driver, users)).await;
     if has_ceased == Some(false) {
-        let note = format!("the warm-up of {name} reached its limit before cold starts had ceased");
+        let note = format!(
+            "the warm-up of {name} reached its limit while instances still started, so its times may be too high"
+        );
         driver.notes.push(note);
     }
     has_ceased == Some(true)

@@ -206,6 +206,10 @@ async fn warm_up_lasts_until_cold_starts_have_ceased() {
 async fn endless_cold_starts_are_named() {
     let text = with_cold_requests(u64::MAX).await.to_document().to_text();
     assert!(text.contains("The warm-up of apart reached its limit"), "{text}");
+    assert!(
+        text.replace('\n', " ").contains("its times may be too high"),
+        "{text}"
+    );
     assert!(text.contains("Warning: The times include cold starts"), "{text}");
 }
 

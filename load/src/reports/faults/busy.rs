@@ -134,17 +134,22 @@ impl Busy {
 
     /// Returns the sentence, and the price of a protection: the busy operations have fewer cores.
     pub(super) fn sentence_with_price(&self) -> String {
-        match (self.outcome, self.sides.as_slice()) {
-            (BusyOutcome::Protected, [base, split]) => {
-                let [before, after] = [base, split].map(|side| format::significant(side.busy_per_s));
-                format!(
-                    "{} The busy operations reach {after}/s there, and {before}/s in {}.",
-                    self.sentence(),
-                    base.name
-                )
-            }
-            _ => self.sentence(),
+        match self.price() {
+            Some(price) => format!("{} {price}", self.sentence()),
+            None => self.sentence(),
         }
+    }
+
+    /// Says what the busy operations pay, if the split protects the others.
+    pub(super) fn price(&self) -> Option<String> {
+        let (BusyOutcome::Protected, [base, split]) = (self.outcome, self.sides.as_slice()) else {
+            return None;
+        };
+        let [before, after] = [base, split].map(|side| format::significant(side.busy_per_s));
+        Some(format!(
+            "The busy operations reach {after}/s in {}, and {before}/s in {}.",
+            split.name, base.name
+        ))
     }
 
     /// Returns the figures of both sides, if they were measured.

@@ -163,10 +163,18 @@ impl FaultReport {
 
     /// Returns the verdict with its figures.
     pub(in crate::reports) fn conclusion(&self) -> Section {
+        let busy = self.busy.iter().filter(|_| self.busy.len() <= BUSY_MAX);
+        self.conclusion_with(busy.map(Busy::sentence_with_price).collect())
+    }
+
+    /// Returns the conclusion about the only split, without the sentence that [`Self::brief`] has about busy handlers.
+    pub(in crate::reports) fn conclusion_after_brief(&self) -> Section {
+        self.conclusion_with(Vec::from_iter(self.busy.first().and_then(Busy::price)))
+    }
+
+    fn conclusion_with(&self, busy: Vec<String>) -> Section {
         let verdict = self.verdict();
         let heading = verdict.trim_end_matches('.');
-        let busy = self.busy.iter().filter(|_| self.busy.len() <= BUSY_MAX);
-        let busy = Vec::from_iter(busy.map(Busy::sentence_with_price));
         if self.impacts.is_empty() {
             return Section::with_paragraphs(heading, busy);
         }

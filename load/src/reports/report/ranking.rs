@@ -141,7 +141,7 @@ fn services_sentence(sizes: &Sizes) -> Option<String> {
         Some(match service.cores.zip(service.replicas_text()) {
             Some((cores, replicas)) => {
                 format!(
-                    "{} {} cores, {replicas} × {memory}",
+                    "{} {} cores in all, {replicas} × {memory}",
                     usage.name,
                     cores_text(cores)
                 )
@@ -221,7 +221,10 @@ fn benefits_section(report: &Report, ranking: &Ranking) -> Option<Section> {
     });
 
     let faults = faults_of(report, ranking);
-    let mut section = faults.as_ref().map(FaultReport::conclusion).unwrap_or_default();
+    let mut section = faults
+        .as_ref()
+        .map(FaultReport::conclusion_after_brief)
+        .unwrap_or_default();
     "Benefits".clone_into(&mut section.heading);
 
     // The rounds of the ranking have killed the cut, but not the monolith, which has only one process.

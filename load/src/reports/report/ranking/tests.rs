@@ -105,8 +105,8 @@ cart + checkout  +500 µs  +500 µs   30 %     95 %       1  shares data
 ad               <150 µs  <150 µs    2 %     95 %       0  no gain
 
 For 200 requests/s, the split needs ≈4.0 cores at 60 % utilization.
-Services: rest ≈1.5 cores, ≈2 × about 50 MB; catalog ≈2.5 cores, ≈3 × about 50
-MB.
+Services: rest ≈1.5 cores in all, ≈2 × about 50 MB; catalog ≈2.5 cores in all,
+≈3 × about 50 MB.
 The size holds for this machine's speed during a measurement of 4 s.
 6 rounds at 100 requests/s · scenario \"shop\" · --details shows more
 Apply it: cleave place together --split catalog
@@ -348,6 +348,17 @@ fn page_says_how_the_cut_was_made_busy_and_names_options_that_work() {
         measured.contains("keeps one core free of long calls"),
         "{measured}"
     );
+
+    assert_eq!(
+        measured.matches("differs by less than users notice").count(),
+        1,
+        "{measured}"
+    );
+
+    let protected = page(BusyOutcome::Protected, vec![BusySide::default(); 2]);
+    for once in ["While catalog is busy", "The busy operations reach"] {
+        assert_eq!(protected.matches(once).count(), 1, "{protected}");
+    }
 
     // A ranking refuses --rate.
     let too_rare = page(BusyOutcome::TooFewRequests, Vec::new());
