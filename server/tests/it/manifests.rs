@@ -213,7 +213,7 @@ fn handler_with_sqlite_stays_in_the_pod_of_home_and_its_data_does_not_move() {
     project.write("data/databases/carts.db", "");
 
     let apart = project.manifests("--placement apart").ok();
-    assert_eq!(deployment_names(&apart.stdout), ["cleave-ingress", "cleave-web"]);
+    assert_eq!(deployment_names(&apart.stdout), ["cleave-web", "cleave-ingress"]);
     assert_has(
         &apart.stderr,
         &[
@@ -232,13 +232,13 @@ fn parts_of_a_composed_file_are_handlers() {
 
     project.write("data/handlers/shop.wasm", &composed);
     let whole = project.manifests("--placement apart").ok().stdout;
-    assert_eq!(deployment_names(&whole), ["cleave-ingress", "cleave-shop"]);
+    assert_eq!(deployment_names(&whole), ["cleave-shop", "cleave-ingress"]);
 
     project.write("data/handlers/shop.wasm", request_parts(&composed));
     let parts = project.manifests("--placement apart").ok().stdout;
     assert_eq!(
         deployment_names(&parts),
-        ["cleave-ingress", "cleave-shop", "cleave-shop-prices"]
+        ["cleave-shop", "cleave-shop-prices", "cleave-ingress"]
     );
 }
 
@@ -291,7 +291,7 @@ fn run_gives_the_cut_and_the_sizes() {
 
     let output = project.manifests("--run run.json").ok();
     assert_has(&output.stderr, &["sized for 200 requests/s"]);
-    let [(_, ingress), ("cleave-cart", cart)] = deployments(&output.stdout)[..] else {
+    let [("cleave-cart", cart), (_, ingress)] = deployments(&output.stdout)[..] else {
         panic!("{}", output.stdout);
     };
     assert_has(

@@ -69,6 +69,16 @@ impl Default for Ingress {
     }
 }
 
+impl Ingress {
+    pub fn has_rate_limits(&self) -> bool {
+        !self.rate_limits.is_empty()
+    }
+
+    pub fn has_static_files(&self) -> bool {
+        !self.folders.is_empty()
+    }
+}
+
 impl Config {
     /// Returns the routes for the listener.
     pub fn ingress_routes(&self) -> IngressRoutes {

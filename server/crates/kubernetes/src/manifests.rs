@@ -78,11 +78,12 @@ impl Application {
             document(&self.ingress_budget()),
             document(&self.groups_budget()),
             document(&self.home_set()),
-            document(&ingress),
         ];
 
+        // The placement comes last. Otherwise home would create the same Deployments while `kubectl` does.
         let groups = self.groups.iter();
         documents.extend(groups.map(|group| document(&sized_group(&ingress, group))));
+        documents.push(document(&ingress));
         documents.join("---\n")
     }
 

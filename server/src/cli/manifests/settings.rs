@@ -125,6 +125,13 @@ fn check_listeners(config: &Config, obstacles: &mut Obstacles) {
         ));
     }
 
+    if config.ingress.has_rate_limits() {
+        obstacles.note("each pod of the ingress applies the `rate_limit` of a route by itself; divide it by their number");
+    }
+    if config.ingress.has_static_files() {
+        obstacles.note("`ingress.static` is read by home, so those files are away whenever home is; let a cache keep them");
+    }
+
     let local_listeners = [
         ("ui.proxy_listen", config.ui.proxy_listen),
         ("otlp.listen", config.otlp.listen),
@@ -246,6 +253,11 @@ mod tests {
             ("[queue]\nengine = 'redis://localhost'", "`queue.engine`"),
             ("[cluster]\nlisten = '10.0.0.1'", "`cluster.listen`"),
             ("[ingress]\nlisten = '0.0.0.0:80'", "`ingress.listen`"),
+            (
+                "[ingress]\nroot = { handler = 'web', rate_limit = '5/s' }",
+                "`rate_limit`",
+            ),
+            ("[ingress]\nstatic = { '/a' = 'public' }", "`ingress.static`"),
             ("[otlp]\nlisten = '127.0.0.1:4318'", "`otlp.listen`"),
             ("[otlp]\nexport = 'http://127.0.0.1:14318'", "`otlp.export`"),
             ("[traces]\nretention = '20GiB'", "`traces.retention`"),
