@@ -46,7 +46,7 @@ pub const SERVICE_PORT: u16 = 80;
 pub const INGRESS_PORT: u16 = 8080;
 /// Home's web UI and API.
 pub const UI_PORT: u16 = 7070;
-/// Calls between nodes, over UDP and TCP. The sides of experiments use the ports after it.
+/// Calls between nodes, over UDP and TCP.
 pub const NODE_PORT: u16 = 7443;
 /// The probes of all pods but home's, in plain HTTP.
 pub const PROBE_PORT: u16 = 9090;
