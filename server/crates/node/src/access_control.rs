@@ -86,9 +86,9 @@ impl AccessControl {
 
     /// Returns the permissions on the node `own`. No peer may act for a handler that all routes have only there.
     fn permissions(&self, own: &NodeName) -> Permissions {
-        let handlers = self.all_routes().flat_map(|routes| &routes.handlers);
-        let elsewhere = handlers.filter(|handler| handler.node != *own);
-        let callers: HashSet<&HandlerName> = elsewhere.map(|handler| &handler.name).collect();
+        let callers = self.all_routes().flat_map(Routes::callers);
+        let elsewhere = callers.filter(|(node, _)| *node != own);
+        let callers: HashSet<&HandlerName> = elsewhere.map(|(_, name)| name).collect();
 
         let mut permissions = Permissions::default();
         if !callers.is_empty() {
@@ -135,19 +135,18 @@ impl AccessControl {
                 .filter(|node| has_ended(node))
                 .map(|node| &node.name)
                 .collect();
-            let handlers = routes.handlers.iter();
-            handlers.filter(move |handler| !ended.contains(&handler.node))
+            routes.callers().filter(move |(node, _)| !ended.contains(node))
         });
         let present = [&self.current]
             .into_iter()
             .chain(&self.prepared)
-            .flat_map(|routes| &routes.handlers);
+            .flat_map(|routes| routes.callers());
         let services: HashSet<_> = self.all_routes().flat_map(services_by_importer).collect();
         let mut callers: HashMap<NodeName, HashSet<HandlerName>> = HashMap::new();
-        for handler in older.chain(present).filter(|handler| handler.node != *own) {
-            let names = callers.entry(handler.node.clone()).or_default();
-            names.insert(handler.name.clone());
-            let imported = services.iter().filter(|(importer, _)| **importer == handler.name);
+        for (node, name) in older.chain(present).filter(|(node, _)| *node != own) {
+            let names = callers.entry(node.clone()).or_default();
+            names.insert(name.clone());
+            let imported = services.iter().filter(|(importer, _)| *importer == name);
             names.extend(imported.map(|(_, service)| (*service).clone()));
         }
         let nodes = callers.keys().cloned().collect();
@@ -159,7 +158,7 @@ impl AccessControl {
 }
 
 /// Returns each handler with each gRPC service that provides one of its imports.
-fn services_by_importer(routes: &Routes) -> impl Iterator<Item = (&HandlerName, &HandlerName)> {
+pub(crate) fn services_by_importer(routes: &Routes) -> impl Iterator<Item = (&HandlerName, &HandlerName)> {
     routes.interfaces.iter().flat_map(move |route| {
         let is_imported = |function: &FunctionPath| function.interface.is_compatible_with(&route.interface);
         let services = route.providers.iter().filter(|name| name.is_external());
@@ -174,18 +173,18 @@ fn services_by_importer(routes: &Routes) -> impl Iterator<Item = (&HandlerName, 
 }
 
 fn grants_equal(one: &Routes, other: &Routes) -> bool {
-    let handler_nodes = |routes: &Routes| {
-        let handlers = routes.handlers.iter();
-        handlers
-            .map(|handler| (handler.name.clone(), handler.node.clone(), handler.http))
-            .collect::<Vec<_>>()
-    };
+    fn web_handlers(routes: &Routes) -> HashSet<&HandlerName> {
+        let handlers = routes.handlers.iter().filter(|handler| handler.http);
+        handlers.map(|handler| &handler.name).collect()
+    }
+
     one.permissions == other.permissions
         && one.interfaces == other.interfaces
         && one.edge_providers == other.edge_providers
         && one.queued_edges == other.queued_edges
         && fallbacks(one).eq(fallbacks(other))
-        && handler_nodes(one) == handler_nodes(other)
+        && web_handlers(one) == web_handlers(other)
+        && one.callers().collect::<HashSet<_>>() == other.callers().collect::<HashSet<_>>()
 }
 
 /// Returns the caller, the interface and the handler of each fallback to a handler.
@@ -330,6 +329,23 @@ mod tests {
         state.prune(Instant::now() + ACCESS_GRACE);
         assert_eq!(handlers(&mut state, false), Some(0));
         assert_eq!(handlers(&mut state, false), None);
+    }
+
+    #[test]
+    fn pod_may_act_for_handlers_that_get_no_calls_there_and_for_its_ingress() {
+        let pod = NodeName::parse("pod@b").unwrap();
+        let routes = Routes {
+            standby: vec![handler("cart", pod.clone())],
+            reserved_callers: vec![(pod.clone(), HandlerName::ingress())],
+            ..routes(&["cart"])
+        };
+        let mut state = AccessControl {
+            current: Arc::new(routes),
+            ..AccessControl::default()
+        };
+        let callers = state.next_callers(&NodeName::home(), |_| false);
+        let expected = HashSet::from([HandlerName::parse("cart").unwrap(), HandlerName::ingress()]);
+        assert_eq!(callers[&pod], expected);
     }
 
     /// Home gives a handler its settings, so no other handler and no other node may act as that handler.

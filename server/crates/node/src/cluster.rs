@@ -6,6 +6,7 @@ mod copies;
 pub(crate) mod files;
 pub(crate) mod home;
 pub(crate) mod join;
+pub(crate) mod kubernetes;
 pub(crate) mod machine_monitor;
 pub(crate) mod machine_placement;
 pub(crate) mod machines;
@@ -15,18 +16,23 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
+use cleave_call::dispatch::Dispatcher;
 use cleave_call::telemetry::Recorder;
 use cleave_cluster_store::{ClusterData, ClusterStore, Document, DocumentStorage, FileStorage, HomeRecord};
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
 use cleave_config::Config;
+use cleave_kubernetes::ApiServer;
 use cleave_placement::children::{NodeCommand, RestartPolicy};
-use cleave_placement::{ChildEvent, Children, Inventory, PlacementController, Reconciler, ReconcilerInput};
+use cleave_placement::{
+    ChildEvent, Children, Inventory, NodeEvent, PlacementController, Reconciler, ReconcilerInput,
+};
 use cleave_protocol::NodeName;
 use cleave_protocol::api::placement::Placement;
-use cleave_protocol::control::{Control, NodeRoute, Routes, incarnation};
+use cleave_protocol::control::{Control, Routes, incarnation};
 use cleave_router::Router;
 use cleave_router::edges::Edges;
 use cleave_runtime::local_dispatch::LocalDispatch;
@@ -43,6 +49,7 @@ use crate::grpc_services::GrpcServices;
 use crate::origin::Directory;
 use home::ClusterHome;
 use join::MachineJoins;
+use kubernetes::{FetchService, Pods};
 use machines::MachineRegistry;
 
 /// Maximum number of messages from children that wait for home.
@@ -62,6 +69,8 @@ pub(super) struct ClusterConfig<'a> {
     pub(super) authority: Arc<CertificateAuthority>,
     /// The document of the cluster, if there are other machines.
     pub(super) store: Option<ClusterStore>,
+    /// Set if pods take the place of children and machines.
+    pub(super) kubernetes: Option<ApiServer>,
     pub(super) recorder: &'a Arc<Recorder>,
     pub(super) edges: &'a Arc<Edges>,
     pub(super) tasks: &'a Tasks,
@@ -74,6 +83,7 @@ pub(super) struct Cluster {
     pub(super) placement: PlacementController,
     /// The machines that have joined, if home has an address for them.
     pub(super) machines: Option<Arc<MachineRegistry>>,
+    pub(super) pods: Option<Pods>,
     pub(super) control_messages: ControlMessages,
 }
 
@@ -87,7 +97,7 @@ impl ClusterConfig<'_> {
         let store = self
             .store
             .as_ref()
-            .filter(|_| self.config.cluster.listen.is_some());
+            .filter(|_| self.config.cluster.listen.is_some() && self.kubernetes.is_none());
         let event_log = Arc::new(EventLog::new(clock.clone()));
         let machines = store.map(|store| {
             let joins = MachineJoins {
@@ -103,12 +113,20 @@ impl ClusterConfig<'_> {
 
         let defaults = self.config.placement.clone();
         let (placement, intake) = PlacementController::channel(defaults, placement, Inventory::default());
-        let nodes = self.start_nodes(&local_node, machines.clone(), event_log, sockets, intake)?;
+        let (nodes, events) = self.start_nodes(&local_node, machines.clone(), event_log, sockets)?;
+        let pods = match &self.kubernetes {
+            Some(api) => Some(Pods::start(&self, api, &nodes, &placement, intake)),
+            None => {
+                self.start_reconciler(&nodes, intake, events);
+                None
+            }
+        };
         Ok(Cluster {
             local_node,
             nodes,
             placement,
             machines,
+            pods,
             control_messages,
         })
     }
@@ -134,7 +152,7 @@ impl ClusterConfig<'_> {
         let (control, control_messages) = mpsc::channel(CONTROL_QUEUE_MAX);
         let endpoint = transport::Config {
             ports: operator.cluster_address.map(|address| node_ports(address.port())),
-            ..self.endpoint_config(&operator.sockets)?
+            ..self.endpoint_config(operator.cluster_address, &operator.sockets)?
         };
         let quic = PeerTransport::bind(endpoint, Arc::clone(&local), control, self.tasks.child())?;
         if let Some(store) = &self.store {
@@ -147,19 +165,19 @@ impl ClusterConfig<'_> {
         // Nobody reads it. The many processes of sides would push the operator's events out.
         let event_log = Arc::new(EventLog::new(self.recorder.clock().clone()));
         let (machines, sockets) = (operator.machines.clone(), operator.sockets.clone());
-        let nodes = self.start_nodes(&local_node, machines, event_log, sockets, placement)?;
+        let (nodes, events) = self.start_nodes(&local_node, machines, event_log, sockets)?;
+        self.start_reconciler(&nodes, placement, events);
         Ok((nodes, control_messages))
     }
 
-    /// Starts the node registry and the reconciler.
+    /// Starts the node registry.
     fn start_nodes(
         &self,
         local_node: &Arc<LocalNode>,
         machines: Option<Arc<MachineRegistry>>,
         event_log: Arc<EventLog>,
         sockets: PathBuf,
-        placement: ReconcilerInput,
-    ) -> anyhow::Result<Arc<NodeRegistry>> {
+    ) -> anyhow::Result<(Arc<NodeRegistry>, mpsc::Receiver<NodeEvent>)> {
         let (children, mut child_events) = self.children(machines.clone())?;
         let (nodes, node_events) =
             NodeRegistry::new(self, local_node, children, machines, event_log, sockets);
@@ -175,14 +193,17 @@ impl ClusterConfig<'_> {
         let rotation = self.tasks.token().run_until_cancelled_owned(rotation);
         self.tasks.spawn("certificate rotation", rotation);
 
-        let home = NodeRoute {
-            name: NodeName::home(),
-            address: local_node.quic.local_addr(),
-            incarnation: incarnation(self.epoch(), 1),
-        };
-        let reconciler = Reconciler::new(Arc::clone(&nodes), home, placement, node_events);
+        Ok((nodes, node_events))
+    }
+
+    fn start_reconciler(
+        &self,
+        nodes: &Arc<NodeRegistry>,
+        placement: ReconcilerInput,
+        events: mpsc::Receiver<NodeEvent>,
+    ) {
+        let reconciler = Reconciler::new(Arc::clone(nodes), nodes.own_route(), placement, events);
         self.tasks.spawn("reconciler", reconciler.run(self.tasks.token()));
-        Ok(nodes)
     }
 
     fn router(&self) -> Arc<Router> {
@@ -226,9 +247,13 @@ impl ClusterConfig<'_> {
             None => runtime,
         });
         runtime.start_maintenance(self.tasks);
-        let local = LocalDispatch::dispatcher(Arc::clone(&runtime), Some(Arc::clone(services) as _));
+        let mut services = Arc::clone(services) as Dispatcher;
+        if self.kubernetes.is_some() {
+            services = FetchService::add_to(services, &runtime);
+        }
+        let local = LocalDispatch::dispatcher(Arc::clone(&runtime), Some(services));
         let (control, control_messages) = mpsc::channel(CONTROL_QUEUE_MAX);
-        let endpoint = self.endpoint_config(sockets)?;
+        let endpoint = self.endpoint_config(self.config.cluster.listen, sockets)?;
         let quic = PeerTransport::bind(endpoint, Arc::clone(&local), control, self.tasks.child());
         let quic = match self.config.cluster.listen {
             Some(address) => quic.with_context(|| unusable_address(address))?,
@@ -243,11 +268,18 @@ impl ClusterConfig<'_> {
     }
 
     /// Returns the configuration of home's endpoint, which is on loopback if there are no other machines.
-    fn endpoint_config(&self, sockets: &Path) -> anyhow::Result<transport::Config> {
+    fn endpoint_config(
+        &self,
+        listen: Option<SocketAddr>,
+        sockets: &Path,
+    ) -> anyhow::Result<transport::Config> {
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let listen = self.config.cluster.listen;
         let identity = self.authority.issue(&NodeName::home())?;
-        let incarnation = incarnation(self.epoch(), 1);
+        let incarnation = match self.kubernetes {
+            // Pods outlive home, so all have the epoch 0. The time tells the processes of home apart.
+            Some(_) => incarnation(0, (self.recorder.clock().now_ms() / 1_000) as u32),
+            None => incarnation(self.epoch(), 1),
+        };
         let config = transport::Config {
             socket_directory: Some(sockets.to_owned()),
             ..transport::Config::new(listen.unwrap_or(any_port), identity, incarnation)
@@ -258,14 +290,7 @@ impl ClusterConfig<'_> {
                 ..config
             });
         }
-        let lost_after = self.config.cluster.lost_after;
-        Ok(transport::Config {
-            connections_max: CONNECTIONS_MAX,
-            // A silent connection ends before its machine counts as lost.
-            silence_max: lost_after / 2,
-            ping_interval: lost_after / 8,
-            ..config
-        })
+        Ok(endpoint_among_machines(config, self.config.cluster.lost_after))
     }
 
     /// Returns the epoch of the cluster, or 0 if there are no other machines.
@@ -279,11 +304,23 @@ impl ClusterConfig<'_> {
     }
 }
 
+/// Returns the configuration of an endpoint whose peers count as lost after this time.
+pub fn endpoint_among_machines(config: transport::Config, lost_after: Duration) -> transport::Config {
+    transport::Config {
+        connections_max: CONNECTIONS_MAX,
+        // A silent connection ends before its machine counts as lost.
+        silence_max: lost_after / 2,
+        ping_interval: lost_after / 8,
+        ..config
+    }
+}
+
 /// Opens the document of the cluster and begins a new epoch. Returns `None` if home has no address for other machines and
 /// cannot be replaced.
 pub(super) async fn open_cluster_store(
     data: &Path,
     config: &Config,
+    listen: Option<SocketAddr>,
     authority: &CertificateAuthority,
     directory: Directory,
     home: Option<&Arc<ClusterHome>>,
@@ -299,11 +336,11 @@ pub(super) async fn open_cluster_store(
             }
             Arc::clone(home) as Arc<dyn DocumentStorage>
         }
-        None if config.cluster.listen.is_some() => cluster_document(data),
+        None if listen.is_some() => cluster_document(data),
         None => return Ok(None),
     };
     let store = ClusterStore::open(storage).await?;
-    let own = config.cluster.listen.map(|address| HomeRecord {
+    let own = listen.map(|address| HomeRecord {
         address,
         store: config.store.as_ref().and_then(|store| store.engine.server()),
     });

@@ -111,6 +111,7 @@ pub async fn run(
         ui,
         ingress,
         cluster: None,
+        kubernetes: None,
     };
     let home = tokio::select! {
         home = start.run() => home?,

@@ -94,6 +94,7 @@ pub async fn run<F: Future>(
         ui,
         ingress,
         cluster: None,
+        kubernetes: None,
     };
     let home = tokio::select! {
         home = start.run() => home?,
@@ -111,7 +112,7 @@ pub async fn run<F: Future>(
 }
 
 /// Removes the handlers that have left the project. Those that a user has deployed beside it stay.
-fn remove_former_handlers(data: &Path, current: &[HandlerName]) -> anyhow::Result<()> {
+pub(crate) fn remove_former_handlers(data: &Path, current: &[HandlerName]) -> anyhow::Result<()> {
     let files = HandlerFiles::read(data);
     for name in PROJECT_HANDLERS.read(data).unwrap_or_default() {
         if !current.contains(&name) && files.owner(&name).is_some() {

@@ -102,6 +102,15 @@ impl GrpcServices {
         routes
     }
 
+    /// Asks home for the credentials of a service now. Returns false if they are still missing.
+    pub(crate) async fn load_credentials(&self, name: &HandlerName, deadline: Instant) -> bool {
+        let service = self.services.lock().get(name).cloned();
+        match service {
+            Some(service) => service.load_credentials(deadline).await,
+            None => true,
+        }
+    }
+
     fn all(&self) -> Vec<Arc<Service>> {
         self.services.lock().values().cloned().collect()
     }

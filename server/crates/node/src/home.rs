@@ -16,6 +16,7 @@ mod initial_scan;
 mod inventory;
 mod lessons;
 mod listeners;
+mod project;
 mod removal;
 mod side;
 mod sides;
@@ -38,6 +39,7 @@ use cleave_common::console::print_line;
 use cleave_common::shutdown::Tasks;
 use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_ingress::{IngressRoutes, Listener, serve_ingress};
+use cleave_kubernetes::ApiServer;
 use cleave_placement::PlacementController;
 use cleave_protocol::NodeName;
 use cleave_protocol::api::placement::Placement;
@@ -64,6 +66,7 @@ use super::services::{Services, read_settings};
 use super::stores::Stores;
 use super::{code_cleanup, data_lock, placement_events};
 use crate::cluster::home::ClusterHome;
+use crate::cluster::kubernetes::Pods;
 use crate::cluster::machine_placement::MachinePlacement;
 use crate::cluster::machines::MachineRegistry;
 use crate::cluster::{ClusterConfig, open_cluster_store};
@@ -105,6 +108,8 @@ pub(super) struct HomeConfig {
     pub(super) scope: Scope,
     /// Set if another node can replace this one.
     pub(super) cluster: Option<Arc<ClusterHome>>,
+    /// Set if the other nodes are pods.
+    pub(super) kubernetes: Option<ApiServer>,
 }
 
 impl HomeConfig {
@@ -130,6 +135,7 @@ impl HomeConfig {
             addresses,
             &otlp,
             self.cluster,
+            self.kubernetes,
         )
         .await?;
         let opening = async {
@@ -174,6 +180,8 @@ pub(super) struct Home {
     cluster_store: Option<ClusterStore>,
     /// The other machines of the cluster, if there is one.
     machines: Option<Arc<MachineRegistry>>,
+    /// Set on Kubernetes.
+    pods: Option<Pods>,
     consumers: Consumers,
     leased_labs: lessons::LeasedLabs,
     pub(super) addresses: Addresses,
@@ -193,6 +201,7 @@ impl Home {
         addresses: Addresses,
         otlp: &OtlpListeners,
         cluster_home: Option<Arc<ClusterHome>>,
+        kubernetes: Option<ApiServer>,
     ) -> anyhow::Result<Arc<Self>> {
         let clock = Clock::system();
         let (settings, databases) = read_settings(&config, data)?;
@@ -202,8 +211,9 @@ impl Home {
         let directory = last
             .as_ref()
             .map_or(Directory::Unknown, |last| last.directory(data));
-        let cluster_store =
-            open_cluster_store(data, &config, &authority, directory, cluster_home.as_ref()).await?;
+        let listen = config.cluster.listen.filter(|_| kubernetes.is_none());
+        let lease = cluster_home.as_ref();
+        let cluster_store = open_cluster_store(data, &config, listen, &authority, directory, lease).await?;
         let background_tasks = Tasks::new();
         let access = start_access(data, cluster_store.clone(), &authority, &clock, &background_tasks).await?;
         let origin = Origin::record(last.as_ref(), data, &config);
@@ -227,6 +237,7 @@ impl Home {
             config: &config,
             authority: Arc::new(authority),
             store: cluster_store.clone(),
+            kubernetes,
             recorder: &stores.recorder,
             edges: &edges,
             tasks: &background_tasks,
@@ -276,6 +287,7 @@ impl Home {
             cluster: cluster_home,
             cluster_store,
             machines: cluster.machines,
+            pods: cluster.pods,
             addresses,
             access,
             start_id: format!("{:032x}", rand::random::<u128>()),
@@ -346,6 +358,11 @@ impl Home {
             Control::Ready { generation, .. } => {
                 self.edges.set_node_generation(node, generation);
                 self.nodes.handle_control(node, message);
+            }
+            Control::PodStatus(status) => {
+                if let Some(pods) = &self.pods {
+                    pods.report(node, *status);
+                }
             }
             other => self.nodes.handle_control(node, other),
         }

@@ -1,7 +1,7 @@
 //! The node: builds its parts in dependency order, owns them, and stops them in reverse order.
 //!
 //! `home` is the node that the user starts, with listeners, databases and placement. `child` is a node that home
-//! starts; it only runs handlers. Both follow home's routes with the same code, `local_node`. `cluster` is home's side
+//! starts; it is a `worker`, which only runs handlers. Both follow home's routes with the same code, `local_node`. `cluster` is home's side
 //! of the other machines, and `agent` is the node on each of them.
 //!
 //! Invariants:
@@ -23,6 +23,7 @@
 //! - a canary starts and ends: `home/api_backend/canaries.rs`.
 //! - a process starts on another machine: `cluster/machines/process.rs` on the home node, `agent/processes.rs` on the
 //!   machine.
+//! - home runs on Kubernetes: `home/project.rs`, then `cluster/kubernetes.rs` and `nodes/pods.rs`.
 //! - a node takes over from the home node: `home/failover.rs`, then `queue-engines/src/postgres/home.rs`.
 //! - a lost store is noticed: `stores/monitor.rs`, then `stores/registry.rs`.
 //! - a copy of a node is recognized: `origin.rs` and `cluster/copies.rs`.
@@ -70,6 +71,7 @@ mod screening;
 mod services;
 mod stores;
 pub mod temporary;
+pub mod worker;
 
 pub use agent::args::JoinArgs;
 pub use agent::join;

@@ -8,15 +8,16 @@ mod file_instances;
 mod side_socket;
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use cleave_call::dispatch::Dispatcher;
+use cleave_call::dispatch::{Call, Dispatch, Dispatcher, ReplyFuture};
 use cleave_common::shutdown::Tasks;
-use cleave_protocol::control::{NodeRoute, Routes};
+use cleave_protocol::control::{HandlerRoute, NodeRoute, Routes};
 use cleave_protocol::parts::ProcessId;
 use cleave_protocol::transport::TransportConfig;
-use cleave_protocol::{HandlerName, NodeName, TransportChoice, TypeHash, http_call};
+use cleave_protocol::{CallError, ErrorCode, HandlerName, NodeName, TransportChoice, TypeHash, http_call};
 use cleave_router::{RouteTable, Router, Target};
 use cleave_runtime::artifact::Artifact;
 use cleave_runtime::{HandlerPolicy, Runtime};
@@ -55,6 +56,21 @@ pub(super) struct LocalNode {
     /// is held while handlers are loaded or unloaded.
     assigned: Mutex<Vec<HandlerName>>,
     nodes_with_parts: Mutex<file_instances::NodesWithParts>,
+    /// Only a pod outlives home.
+    is_home_away: AtomicBool,
+}
+
+/// Fails calls at once, so that a handler which can do without its state does not wait for a connection each time.
+struct HomeAway;
+
+impl Dispatch for HomeAway {
+    fn dispatch(&self, _: Call) -> ReplyFuture<'_> {
+        let error = CallError::new(
+            ErrorCode::Unreachable,
+            "the home node is away; see `kubectl get pods`",
+        );
+        Box::pin(std::future::ready(Err(error.unsent())))
+    }
 }
 
 impl LocalNode {
@@ -82,6 +98,7 @@ impl LocalNode {
             access: Mutex::default(),
             assigned: Mutex::default(),
             nodes_with_parts: Mutex::default(),
+            is_home_away: AtomicBool::new(false),
         })
     }
 
@@ -113,7 +130,7 @@ impl LocalNode {
         // A new version calls as soon as it is loaded, and needs its field numbers then.
         self.grpc_services.apply(&routes.services);
         let mut prepared = self.assigned.lock();
-        *prepared = served_by(routes, &self.node);
+        *prepared = loaded_by(routes, &self.node);
         let deployed: HashMap<_, _> = self
             .runtime
             .deployed()
@@ -121,7 +138,11 @@ impl LocalNode {
             .map(|(name, artifact, policy)| (name, (artifact.hash.clone(), policy)))
             .collect();
         let mut failed = Vec::new();
-        for handler in routes.handlers.iter().filter(|handler| handler.node == self.node) {
+        let is_own = |handler: &&HandlerRoute| handler.node == self.node;
+        // A pod may still compile what gets no calls yet.
+        let standby = routes.standby.iter().filter(is_own);
+        let standby = standby.filter(|handler| self.runtime.has_compiled(&handler.artifact));
+        for handler in routes.handlers.iter().filter(is_own).chain(standby) {
             let policy = HandlerPolicy {
                 limits: handler.limits,
                 grants: handler.grants.clone(),
@@ -182,14 +203,24 @@ impl LocalNode {
             socket.apply(routes, |node| self.target_of(node, &routes.transport).dispatcher);
         }
 
+        self.swap_table(routes);
+        self.apply_files();
+        self.router.edges().set_routes(routes);
+        self.schedule_unload(routes.generation);
+    }
+
+    fn swap_table(&self, routes: &Routes) {
         let table = RouteTable::build(routes, |node, config| self.dispatch_target(routes, node, config));
         let services = self.grpc_services.apply(&routes.services);
         let processes = self.processes_with_parts(routes);
         self.router
             .swap(table.with_services(services).with_processes(processes));
-        self.apply_files();
-        self.router.edges().set_routes(routes);
-        self.schedule_unload(routes.generation);
+    }
+
+    /// Sets whether calls to home fail without an attempt. No routes may be applied meanwhile.
+    pub(super) fn set_home_away(&self, is_away: bool) {
+        self.is_home_away.store(is_away, Ordering::Relaxed);
+        self.swap_table(&self.routes());
     }
 
     /// Reports that the process of another node has ended. Calls to it fail, and replaced routes grant it nothing more.
@@ -254,6 +285,9 @@ impl LocalNode {
         );
         let transport = self.quic.transport_to(route.address, config.between_nodes);
         let dispatcher = match self.side_socket.get() {
+            _ if self.is_home_away.load(Ordering::Relaxed) && route.name == NodeName::home() => {
+                Arc::new(HomeAway) as Dispatcher
+            }
             Some(socket) if !is_home_of_side(&route.name) => socket.add_to_client(client),
             _ => client as Dispatcher,
         };
@@ -350,6 +384,12 @@ impl LocalNode {
             tracing::error!(%error, "cannot send the list of exports to the peers");
         }
     }
+}
+
+/// Returns the handlers that a node must have loaded, whether they get calls there or not.
+pub(super) fn loaded_by(routes: &Routes, node: &NodeName) -> Vec<HandlerName> {
+    let own = routes.loaded().filter(|handler| handler.node == *node);
+    own.map(|handler| handler.name.clone()).collect()
 }
 
 /// Returns the handlers that the routes assign to a node.

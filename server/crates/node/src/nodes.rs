@@ -5,6 +5,7 @@ mod encoded_routes;
 mod faults;
 mod file_owners;
 mod instance_totals;
+mod pods;
 mod replies;
 mod reports;
 mod usage;
@@ -19,6 +20,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use cleave_common::api_cpu;
 use cleave_common::clock::Clock;
+use cleave_placement::children::ChildStatus;
 use cleave_placement::reconciler::DRAIN_TIMEOUT;
 use cleave_placement::{Child, ChildEvent, Children, NodeEvent, NodeManager, NodeSpec};
 use cleave_protocol::api::attention::Concern;
@@ -35,6 +37,7 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use self::encoded_routes::EncodedRoutes;
 use self::instance_totals::{CreatedInstances, InstanceTotals};
+pub(crate) use self::pods::PodNodes;
 use self::replies::{ExpectedReply, FailedHandlers, PendingReplies};
 use super::event_log::EventLog;
 use super::local_node::{LocalNode, served_by};
@@ -45,9 +48,10 @@ use crate::process_monitor::ProcessMonitor;
 /// Timeout for a child's reply to a control message.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Home's record of a child.
+/// Home's record of a child or a pod.
 struct ChildState {
     child: Option<Child>,
+    pod: Option<pods::PodState>,
     handlers: Vec<HandlerName>,
     stats: NodeMetrics,
     state: NodeState,
@@ -56,6 +60,14 @@ struct ChildState {
     certificate_issued_unix_ms: u64,
     /// True if the event log has a "ready" event since the last start of the process.
     is_serving_logged: bool,
+}
+
+impl ChildState {
+    /// Returns `None` for a child that is being stopped.
+    fn status(&self) -> Option<ChildStatus> {
+        let of_pod = || Some(self.pod.as_ref()?.status(self.state));
+        self.child.as_ref().map(Child::status).or_else(of_pod)
+    }
 }
 
 /// Registry of home and its children.
@@ -149,6 +161,14 @@ impl NodeRegistry {
         &self.local_node.quic
     }
 
+    pub(super) fn own_route(&self) -> NodeRoute {
+        NodeRoute {
+            name: NodeName::home(),
+            address: self.quic().local_addr(),
+            incarnation: self.quic().incarnation(),
+        }
+    }
+
     /// Returns a counter that increases when a node starts, changes or stops.
     pub(super) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
@@ -211,9 +231,7 @@ impl NodeRegistry {
                 reason,
                 again_in,
             } => {
-                self.local_node.peer_down(&node, incarnation);
-                self.forget_owner(ProcessId::new(&node, incarnation));
-                self.pending_replies.abandon(&node, incarnation);
+                self.forget_process(&node, incarnation);
                 let kind = match again_in {
                     Some(_) => EventKind::NodeDied,
                     None => EventKind::NodeStopped,
@@ -239,6 +257,13 @@ impl NodeRegistry {
         }
     }
 
+    /// Fails the calls and requests to a process that has ended.
+    fn forget_process(&self, node: &NodeName, incarnation: u64) {
+        self.local_node.peer_down(node, incarnation);
+        self.forget_owner(ProcessId::new(node, incarnation));
+        self.pending_replies.abandon(node, incarnation);
+    }
+
     fn broadcast_peer_down(&self, stopped: &NodeName, incarnation: u64) {
         for child in self
             .running_children()
@@ -260,7 +285,7 @@ impl NodeRegistry {
     fn running_children(&self) -> Vec<NodeRoute> {
         let children = self.child_states.lock();
         let routes = children.iter().filter_map(|(name, entry)| {
-            let status = entry.child.as_ref()?.status();
+            let status = entry.status()?;
             Some(NodeRoute {
                 name: name.clone(),
                 address: status.address?,
@@ -326,10 +351,11 @@ impl NodeRegistry {
         };
         let children = self.child_states.lock();
         let children = children.iter().filter_map(|(name, entry)| {
-            let status = entry.child.as_ref()?.status();
-            let usage = match name.machine() {
-                None => status.pid.map(|pid| self.monitor.usage(name.clone(), pid)),
-                Some(_) => self.machines.as_ref().and_then(|machines| machines.usage(name)),
+            let status = entry.status()?;
+            let usage = match (&entry.pod, name.machine()) {
+                (Some(pod), _) => Some(pod.usage()),
+                (None, None) => status.pid.map(|pid| self.monitor.usage(name.clone(), pid)),
+                (None, Some(_)) => self.machines.as_ref().and_then(|machines| machines.usage(name)),
             };
             let usage = usage.as_ref();
             Some(Node {
@@ -360,7 +386,7 @@ impl NodeRegistry {
         let children = self.child_states.lock();
         let children = children
             .iter()
-            .filter(|(_, entry)| entry.child.is_some())
+            .filter(|(_, entry)| entry.status().is_some())
             .map(|(name, entry)| (name.clone(), entry.stats.rejections));
         std::iter::once(home).chain(children).collect()
     }
@@ -431,12 +457,32 @@ impl NodeRegistry {
         Ok(failed)
     }
 
-    /// Drains and stops all children.
+    /// Loads home's own handlers, and switches it to the routes. Returns those that it could not load.
+    fn apply_on_home(&self, routes: &Arc<Routes>) -> FailedHandlers {
+        // After an aborted change, home may have other versions loaded than these routes name.
+        let failed = self.local_node.prepare(routes);
+        // The counts of the handlers that leave home are added before, and forgotten afterwards.
+        self.count_instances();
+        self.local_node.apply(routes);
+        self.pass_on_own();
+        self.count_instances();
+        failed
+    }
+
+    fn record_handlers(&self, routes: &Routes) {
+        self.update_children(|children| {
+            for (name, entry) in children.iter_mut() {
+                entry.handlers = served_by(routes, name);
+            }
+        });
+    }
+
+    /// Drains and stops all children. Pods go on serving.
     pub(super) async fn drain_all(&self) {
-        let drains = self
-            .running_children()
-            .into_iter()
-            .map(|child| self.drain_now(child.name));
+        let mut running = self.running_children();
+        let is_child = |entry: &ChildState| entry.child.is_some();
+        running.retain(|node| self.child_states.lock().get(&node.name).is_some_and(is_child));
+        let drains = running.into_iter().map(|child| self.drain_now(child.name));
         futures_util::future::join_all(drains).await;
     }
 }
@@ -477,6 +523,7 @@ impl NodeManager for NodeRegistry {
         };
         let state = ChildState {
             child: Some(child),
+            pod: None,
             handlers: spec.handlers,
             stats: NodeMetrics::default(),
             state: NodeState::Starting,
@@ -497,13 +544,7 @@ impl NodeManager for NodeRegistry {
     }
 
     async fn publish(&self, routes: Arc<Routes>) {
-        // After an aborted change, home may have other versions loaded than these routes name.
-        self.local_node.prepare(&routes);
-        // The counts of the handlers that leave home are added before, and forgotten afterwards.
-        self.count_instances();
-        self.local_node.apply(&routes);
-        self.pass_on_own();
-        self.count_instances();
+        self.apply_on_home(&routes);
         let message = match self.encoded_routes.current(&routes) {
             Ok(message) => message,
             Err(error) => {
@@ -520,11 +561,7 @@ impl NodeManager for NodeRegistry {
             }
         });
         futures_util::future::join_all(updates).await;
-        self.update_children(|children| {
-            for (name, entry) in children.iter_mut() {
-                entry.handlers = served_by(&routes, name);
-            }
-        });
+        self.record_handlers(&routes);
         self.published.send_replace(routes);
     }
 

@@ -19,7 +19,7 @@ const CHANGE_PERCENT_MAX: u64 = 3;
 
 /// The last readings of some processes.
 #[derive(Debug, Default)]
-pub(crate) struct ProcessMonitor {
+pub struct ProcessMonitor {
     by_pid: Mutex<BTreeMap<u32, Sizes>>,
     /// Locked during a measurement. Lists of nodes do not wait for it.
     measuring: Mutex<()>,
@@ -48,7 +48,7 @@ impl MemoryReading {
 
 impl ProcessMonitor {
     /// Updates the memory of these processes, and forgets all others. Blocks.
-    pub(crate) fn measure(&self, pids: &BTreeSet<u32>) {
+    pub fn measure(&self, pids: &BTreeSet<u32>) {
         self.measure_with(
             pids,
             Instant::now(),
@@ -95,7 +95,7 @@ impl ProcessMonitor {
     }
 
     /// Returns the current CPU time of a node's process, and its memory at the last measurement.
-    pub(crate) fn usage(&self, node: NodeName, pid: u32) -> ProcessUsage {
+    pub fn usage(&self, node: NodeName, pid: u32) -> ProcessUsage {
         let sizes = self.by_pid.lock().get(&pid).copied();
         let resident_bytes = sizes
             .and_then(|sizes| sizes.resident_bytes)

@@ -52,6 +52,9 @@ pub struct UpArgs {
     #[arg(long, value_name = "ADDR", value_parser = cluster_address)]
     pub listen: Option<SocketAddr>,
 
+    /// Run in the home pod of `cleave manifests`, and leave the other nodes to Kubernetes
+    #[arg(long, conflicts_with_all = ["files", "listen", "placement", "ui", "ingress", "open"])]
+    pub kubernetes: bool,
     /// Accept OpenTelemetry spans from other programs on ports 4318 and 4317, or as set in [otlp]
     #[arg(long)]
     pub otlp: bool,

@@ -30,7 +30,7 @@ impl Home {
             router: Arc::clone(&self.local_node.router),
             recorder: Arc::clone(&self.stores.recorder),
             sampler: Arc::clone(&self.sampler),
-            queues: self.stores.queues.clone(),
+            site: cleave_ingress::Site::Home(self.stores.queues.clone()),
             home: Arc::clone(self) as _,
             websockets: Arc::clone(&self.services.websockets),
             call_tokens: Arc::default(),

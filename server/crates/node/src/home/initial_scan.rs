@@ -119,6 +119,9 @@ impl Home {
         }
         if is_complete {
             self.handlers.set_initial_scan_done();
+            if let Some(pods) = &self.pods {
+                pods.begin();
+            }
         }
     }
 

@@ -11,6 +11,7 @@ use cleave_protocol::HandlerName;
 use super::Home;
 use super::canaries::add_canaries;
 use crate::affinity::resolve_affinities;
+use crate::cluster::kubernetes::FetchService;
 use crate::demo::labs;
 use crate::former_names;
 use crate::handler_files::HandlerFiles;
@@ -157,6 +158,7 @@ impl Home {
             let mut exports = self.local_node.built_in_exports.lock();
             *exports = built_in_exports();
             exports.extend(queued.exports);
+            exports.extend(self.pods.is_some().then(FetchService::export));
         }
         self.local_node.publish_exports();
         let affinities = resolve_affinities(&self.config, &self.handlers);

@@ -114,6 +114,7 @@ impl Side {
             config: &home.config,
             authority: Arc::clone(&home.nodes.authority),
             store: home.cluster_store.clone(),
+            kubernetes: None,
             recorder: &recorder,
             edges: &edges,
             tasks: &tasks,

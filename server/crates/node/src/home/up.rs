@@ -8,13 +8,14 @@ use cleave_common::console::{self, print_line};
 use cleave_common::error_chain;
 use cleave_common::shutdown_signals::ShutdownSignals;
 use cleave_config::Config;
+use cleave_kubernetes::{ApiServer, names};
 use cleave_protocol::api::placement::Placement;
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 
 use super::args::UpArgs;
 use super::failover::{self, Standby};
-use super::{Home, HomeConfig, given_copies, given_files, initial_placement};
+use super::{Home, HomeConfig, given_copies, given_files, initial_placement, project};
 use crate::cluster::home::ClusterHome;
 use crate::data_lock::DataLock;
 use crate::demo::DataDirectory;
@@ -84,7 +85,7 @@ async fn run(args: UpArgs, temporary: &mut Option<DataDirectory>) -> anyhow::Res
 pub(super) async fn start(
     args: &UpArgs,
     data: &Path,
-    config: Config,
+    mut config: Config,
     placement: Placement,
     cluster: Option<Arc<ClusterHome>>,
 ) -> anyhow::Result<Arc<Home>> {
@@ -92,6 +93,16 @@ pub(super) async fn start(
         args.allow.is_empty() || config.isolation.is_active(),
         "--allow is only for a temporary node or a restored copy; this node uses the grants in cleave.toml"
     );
+
+    let kubernetes = args.kubernetes.then(ApiServer::connect).transpose()?;
+    if args.kubernetes {
+        anyhow::ensure!(
+            !config.isolation.is_active(),
+            "the data directory is a restored copy, which runs alone; restore it without --as-copy"
+        );
+        project::use_addresses_of_pod(&mut config)?;
+        project::install_handlers(Path::new(names::PROJECT_HANDLERS), data)?;
+    }
 
     let ui = Sockets::bind(args.node.ui.unwrap_or(config.ui.listen), "--ui").await?;
     let ingress = Sockets::bind(args.node.ingress.unwrap_or(config.ingress.listen), "--ingress").await?;
@@ -107,6 +118,7 @@ pub(super) async fn start(
         ui,
         ingress,
         cluster,
+        kubernetes,
     };
     Box::pin(start.run()).await
 }

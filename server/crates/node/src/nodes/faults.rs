@@ -128,10 +128,11 @@ impl NodeRegistry {
         let mut shared = Vec::new();
         for (node, entry) in self.child_states.lock().iter() {
             let child = entry.child.as_ref();
-            let address = child.and_then(|child| child.status().address);
+            let address = entry.status().and_then(|status| status.address);
             let serves_it = entry.handlers.contains(handler);
             match address.filter(|_| serves_it || is_part) {
-                Some(_) if serves_it && entry.handlers.len() == 1 => {
+                // Kubernetes would delay each further start of a pod.
+                Some(_) if serves_it && entry.handlers.len() == 1 && child.is_some() => {
                     is_killed |= child.is_some_and(Child::kill)
                 }
                 Some(address) => {

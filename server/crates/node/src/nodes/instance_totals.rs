@@ -61,6 +61,11 @@ impl InstanceTotals {
         }
     }
 
+    /// Forgets the last report of a process that has ended.
+    pub(super) fn forget(&mut self, node: &NodeName) {
+        self.reported.remove(node);
+    }
+
     /// Returns the handlers that lose instances again and again.
     pub(super) fn concerns(&self) -> Vec<Concern> {
         let concerns = self.drops.iter().filter_map(|(name, drops)| {

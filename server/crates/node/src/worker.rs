@@ -1,0 +1,375 @@
+//! `Worker`: a node that only runs handlers, with the same runtime, router and endpoint as home.
+//!
+//! It follows home's routes, and sends spans, log lines and metrics there. A child process and a pod of Kubernetes are
+//! both one.
+//!
+//! Not here: how they get their identity, and when they end. See `child.rs` and `cleave-pod`.
+
+mod metrics_timer;
+mod outbox;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cleave_call::dispatch::Dispatcher;
+use cleave_call::telemetry::Recorder;
+use cleave_common::clock::Clock;
+use cleave_common::shutdown::Tasks;
+use cleave_protocol::control::{Control, NodeMetrics, NodeRoute, Routes, WithNames};
+use cleave_protocol::policy::PolicyMetrics;
+use cleave_protocol::{HandlerName, NodeName};
+use cleave_router::Router;
+use cleave_router::edges::Edges;
+use cleave_runtime::Runtime;
+use cleave_runtime::local_dispatch::LocalDispatch;
+use cleave_transport::{self as transport, Identity, PeerTransport};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, watch};
+use tokio::task::block_in_place;
+
+use crate::access_control::services_by_importer;
+pub use crate::cluster::endpoint_among_machines;
+use crate::grpc_services::GrpcServices;
+use crate::local_node::{LocalNode, ReleaseTimer, SocketEnd, is_home_of_side, loaded_by};
+pub use crate::process_monitor::ProcessMonitor;
+use metrics_timer::MetricsTimer;
+use outbox::Outbox;
+
+/// Maximum time for calls in flight when this node drains.
+pub const DRAIN_MAX: Duration = Duration::from_secs(10);
+/// Maximum time for the settings of all handlers.
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(10);
+
+type FailedHandlers = Vec<(HandlerName, String)>;
+
+/// Input of [`Worker::start`].
+pub struct WorkerConfig {
+    pub endpoint: transport::Config,
+    /// Directory of compiled code.
+    pub code: PathBuf,
+    /// True if sampled calls record their arguments.
+    pub record_arguments: bool,
+    /// The process that has compiled the code, if that is another one.
+    pub compiler_process: Option<u32>,
+    pub home: SocketAddr,
+}
+
+/// What [`Worker::serve`] waits for.
+pub struct Inbox {
+    messages: mpsc::Receiver<(NodeName, Control)>,
+    finished: Outbox,
+}
+
+/// How a node ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    /// It finishes its calls, and sends its last spans.
+    Drain,
+    AtOnce,
+}
+
+/// Outcome of [`Worker::load`].
+#[derive(Debug)]
+pub struct Loaded {
+    /// The handlers that the routes give to this node.
+    pub assigned: Vec<HandlerName>,
+    /// Those of them that need home no more to start an instance.
+    pub handlers: Vec<HandlerName>,
+    pub problems: Vec<String>,
+}
+
+/// A node that only runs handlers.
+pub struct Worker {
+    local_node: Arc<LocalNode>,
+    recorder: Arc<Recorder>,
+    /// `None` while home is known to be away. Each message would wait for a connection then.
+    home: Mutex<Option<SocketAddr>>,
+    routes: watch::Sender<Arc<Routes>>,
+    /// Held while handlers are loaded, so that no older routes follow newer ones.
+    applying: Mutex<()>,
+}
+
+impl Worker {
+    /// Builds the node and opens its endpoint.
+    pub fn start(config: WorkerConfig, tasks: &Tasks) -> anyhow::Result<(Arc<Self>, Inbox)> {
+        let node = config.endpoint.identity.node.clone();
+        let clock = Clock::system();
+        let (recorder, spans) = Recorder::channel(node.clone(), clock.clone());
+        let finished = Outbox::new(spans, recorder.log_lines());
+        let router = Router::new(Arc::clone(&recorder), Arc::new(Edges::new(clock)));
+        let router = Arc::new(router.with_recorded_args(config.record_arguments));
+
+        let runtime =
+            cleave_host_bindings::runtime(&config.code, Arc::clone(&router) as _, Arc::clone(&recorder))?
+                .with_faults(Arc::clone(router.faults()))
+                .with_shedding(Arc::clone(router.shedding()));
+        let runtime = Arc::new(match config.compiler_process {
+            Some(process) => runtime.with_home_process(process),
+            None => runtime,
+        });
+        runtime.start_maintenance(tasks);
+
+        let has_socket = is_home_of_side(&node);
+        let services = has_socket.then(|| Arc::new(SocketEnd) as Dispatcher);
+        let local = LocalDispatch::dispatcher(Arc::clone(&runtime), services);
+        let (control, messages) = mpsc::channel(256);
+        let quic = PeerTransport::bind(config.endpoint, Arc::clone(&local), control, tasks.child())?;
+        let grpc_services = GrpcServices::new(&runtime, Arc::clone(&router) as _);
+        let local_node = LocalNode::new(runtime, router, local, quic, grpc_services, tasks);
+        if has_socket {
+            local_node.built_in_exports.lock().push(SocketEnd::export());
+            local_node.publish_exports();
+        }
+
+        let worker = Self {
+            local_node,
+            recorder,
+            home: Mutex::new(Some(config.home)),
+            routes: watch::Sender::default(),
+            applying: Mutex::default(),
+        };
+        Ok((Arc::new(worker), Inbox { messages, finished }))
+    }
+
+    pub fn endpoint(&self) -> &Arc<PeerTransport> {
+        &self.local_node.quic
+    }
+
+    pub fn runtime(&self) -> &Arc<Runtime> {
+        &self.local_node.runtime
+    }
+
+    pub fn router(&self) -> &Arc<Router> {
+        &self.local_node.router
+    }
+
+    pub fn recorder(&self) -> &Arc<Recorder> {
+        &self.recorder
+    }
+
+    /// Returns the routes that this node has applied. Their generation is 0 before the first ones.
+    pub fn routes(&self) -> watch::Receiver<Arc<Routes>> {
+        self.routes.subscribe()
+    }
+
+    /// Sets the address for reports. Without one, they are dropped, and calls to home fail at once.
+    pub fn set_home(&self, address: Option<SocketAddr>) {
+        let before = std::mem::replace(&mut *self.home.lock(), address);
+        if before.is_some() != address.is_some() {
+            block_in_place(|| {
+                let _applying = self.applying.lock();
+                self.local_node.set_home_away(address.is_none());
+            });
+        }
+    }
+
+    /// Drops the faults of a home process that another one has replaced, and fails the calls to it.
+    pub fn forget_home(&self, former: &NodeRoute, successor: &NodeRoute) {
+        self.local_node.router.faults().reset();
+        self.local_node.router.apply_faults();
+        // An end also counts for all lower incarnations, and these follow the clocks of two machines.
+        if former.incarnation < successor.incarnation {
+            self.local_node.peer_down(&former.name, former.incarnation);
+        }
+    }
+
+    /// Loads the handlers of the current routes whose code was missing, and asks home for all their settings.
+    pub async fn load(&self) -> Loaded {
+        let local_node = &self.local_node;
+        let (routes, failed) = block_in_place(|| {
+            let _applying = self.applying.lock();
+            let routes = local_node.routes();
+            let failed = local_node.prepare(&routes);
+            (routes, failed)
+        });
+        let mut problems = Vec::from_iter(
+            failed
+                .iter()
+                .map(|(name, reason)| format!("handler `{name}`: {reason}")),
+        );
+
+        let deployed = local_node.runtime.deployed();
+        let assigned = loaded_by(&routes, &local_node.node);
+        let mut handlers = assigned.clone();
+        handlers.retain(|handler| deployed.iter().any(|(name, ..)| name == handler));
+
+        let deadline = Instant::now() + SETTINGS_TIMEOUT;
+        for (name, error) in local_node.runtime.load_settings(deadline).await {
+            handlers.retain(|handler| *handler != name);
+            problems.push(error.message);
+        }
+        let imports: Vec<(HandlerName, HandlerName)> = services_by_importer(&routes)
+            .filter(|(importer, _)| handlers.contains(importer))
+            .map(|(importer, service)| (importer.clone(), service.clone()))
+            .collect();
+        for (importer, service) in imports {
+            if !local_node
+                .grpc_services
+                .load_credentials(&service, deadline)
+                .await
+            {
+                handlers.retain(|handler| *handler != importer);
+                problems.push(format!("the credentials of `{service}` cannot be loaded"));
+            }
+        }
+        Loaded {
+            assigned,
+            handlers,
+            problems,
+        }
+    }
+
+    /// Follows home until it drains this node, or until `end`. `on_other` gets the messages that only some nodes get.
+    pub async fn serve(
+        &self,
+        inbox: Inbox,
+        end: impl Future<Output = Ending>,
+        mut on_other: impl FnMut(Control),
+    ) {
+        let Inbox {
+            mut messages,
+            mut finished,
+        } = inbox;
+        let mut metrics_timer = MetricsTimer::new();
+        let mut release_timer = ReleaseTimer::new();
+        tokio::pin!(end);
+        loop {
+            tokio::select! {
+                biased;
+                ending = &mut end => match ending {
+                    Ending::Drain => break,
+                    Ending::AtOnce => return,
+                },
+                message = messages.recv() => match message {
+                    Some((_, Control::Drain)) => break,
+                    Some((_, message)) => {
+                        if let Some(other) = self.handle(message).await {
+                            on_other(other);
+                        }
+                    }
+                    None => return,
+                },
+                () = metrics_timer.due(cleave_runtime::next_cold_start()) => self.send_metrics().await,
+                () = release_timer.due(&self.local_node.runtime) => self.send_owned_instances().await,
+                batches = finished.due_batches() => {
+                    for batch in batches {
+                        self.send(batch).await;
+                    }
+                }
+            }
+        }
+
+        if let Err(error) = self.local_node.quic.finish_calls(DRAIN_MAX).await {
+            tracing::warn!("{error}");
+        }
+        loop {
+            let batches = finished.next_batches();
+            if batches.is_empty() {
+                break;
+            }
+            for batch in batches {
+                self.send(batch).await;
+            }
+        }
+        self.send_metrics().await;
+        self.local_node.quic.close().await;
+    }
+
+    /// Returns a message that is not for every node.
+    async fn handle(&self, message: Control) -> Option<Control> {
+        match message {
+            Control::Prepare(routes) => {
+                let failed = self.prepare(&routes);
+                let generation = routes.generation;
+                // A peer that already applied these routes may call before they are applied here. Without any routes,
+                // this node could not make the outgoing calls of that call.
+                if self.local_node.generation() == 0 {
+                    self.local_node.apply(&Arc::new(*routes));
+                }
+                self.send(Control::Prepared { generation, failed }).await;
+            }
+            // Outdated routes are ignored.
+            Control::Routes(routes) if routes.generation < self.local_node.generation() => {}
+            Control::Routes(routes) => {
+                let generation = routes.generation;
+                let failed = self.apply(Arc::new(*routes));
+                // So home knows which canaries run here, and which calls were made by the previous routes.
+                self.send_metrics().await;
+                self.send_owned_instances().await;
+                self.send(Control::Ready { generation, failed }).await;
+            }
+            Control::Credentials(credentials) => {
+                let identity = Identity::from_pem(self.local_node.node.clone(), *credentials);
+                if let Err(error) = self.local_node.quic.rotate_certificate(&identity) {
+                    tracing::error!(
+                        "certificate rotation failed; this node still uses the old certificate: {error}"
+                    );
+                }
+            }
+            Control::Faults { generation, faults } => {
+                self.local_node.router.faults().replace(generation, faults);
+                self.local_node.router.apply_faults();
+                self.send(Control::FaultsApplied { generation }).await;
+            }
+            Control::Report { number } => {
+                self.send_metrics().await;
+                self.send(Control::Reported { number }).await;
+            }
+            Control::Kill { handler } => block_in_place(|| self.local_node.kill(&handler)),
+            Control::OwnedInstances(owned) => self.local_node.runtime.release_members(owned),
+            Control::PeerDown { node, incarnation } => self.local_node.peer_down(&node, incarnation),
+            other => return Some(other),
+        }
+        None
+    }
+
+    fn apply(&self, routes: Arc<Routes>) -> FailedHandlers {
+        let failed = block_in_place(|| {
+            let _applying = self.applying.lock();
+            let failed = self.local_node.prepare(&routes);
+            self.local_node.apply(&routes);
+            failed
+        });
+        self.routes.send_replace(routes);
+        failed
+    }
+
+    fn prepare(&self, routes: &Routes) -> FailedHandlers {
+        block_in_place(|| self.local_node.prepare(routes))
+    }
+
+    async fn send_owned_instances(&self) {
+        self.send(Control::OwnedInstances(self.local_node.runtime.owned_instances()))
+            .await;
+    }
+
+    async fn send_metrics(&self) {
+        let (network_bytes_sent, network_bytes_received) = self.local_node.quic.transferred_bytes();
+        let metrics = NodeMetrics {
+            incarnation: 0,
+            spans_finished: self.recorder.finished(),
+            spans_dropped: self.recorder.dropped(),
+            network_bytes_sent,
+            network_bytes_received,
+            rejections: self.local_node.quic.rejection_counters(),
+            edges: self.local_node.router.edges().export_counters(),
+            instances: self.local_node.runtime.instance_stats(),
+            policies: WithNames(PolicyMetrics {
+                edges: self.local_node.router.export_decisions(),
+                canaries: self.local_node.runtime.canary_metrics(),
+            }),
+        };
+        self.send(Control::Metrics(Box::new(metrics))).await;
+    }
+
+    async fn send(&self, message: Control) {
+        let Some(home) = *self.home.lock() else {
+            return;
+        };
+        if let Err(error) = self.local_node.quic.send(&NodeName::home(), home, message).await {
+            tracing::debug!("cannot send a message to the home node: {error}");
+        }
+    }
+}
