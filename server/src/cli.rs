@@ -206,6 +206,9 @@ enum Command {
     /// Write the manual pages, for packages
     #[command(hide = true)]
     Man(man::ManArgs),
+    /// Run the node of a pod, as the manifests of `cleave manifests` do
+    #[command(hide = true)]
+    Pod(cleave_pod::PodArgs),
     /// The same as `cleave handler ls`, `node ls`, `edge ls` or `queue ls`
     #[command(hide = true)]
     Ls(ls::LsArgs),
@@ -302,6 +305,7 @@ fn dispatch(name: &str, command: Command) -> ExitCode {
             return run_multi_threaded(cleave_node::up(args, &mut temporary));
         }
         Command::Join(args) => return run_multi_threaded(cleave_node::join(args)),
+        Command::Pod(args) => return run_multi_threaded(cleave_pod::run(args)),
         Command::Load(args) => return run_multi_threaded(load::run(*args)),
         Command::Compare(args) => return run_multi_threaded(Box::pin(load::compare::run(*args))),
         // These are boxed, because they contain the futures of a whole run.

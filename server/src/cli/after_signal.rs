@@ -23,9 +23,12 @@ pub(super) enum AfterSignal {
 impl AfterSignal {
     pub(super) fn of(command: &Command) -> Self {
         match command {
-            Command::Up(_) | Command::Demo(_) | Command::Join(_) | Command::Node(_) | Command::Record(_) => {
-                Self::OwnCode
-            }
+            Command::Up(_)
+            | Command::Demo(_)
+            | Command::Join(_)
+            | Command::Node(_)
+            | Command::Pod(_)
+            | Command::Record(_) => Self::OwnCode,
             Command::Dev(_)
             | Command::Work(_)
             | Command::Queue(_)

@@ -38,7 +38,10 @@ fn section_of_commands_has_every_command_and_alias() {
         let help = command.render_long_help().to_string();
         let section = help.split_once("Commands:\n").unwrap_or_default().1;
         let section = section.split_once("\n\n").unwrap_or_default().0;
-        for verb in command.get_subcommands().filter(|verb| verb.get_name() != "man") {
+        for verb in command
+            .get_subcommands()
+            .filter(|verb| !matches!(verb.get_name(), "man" | "pod"))
+        {
             for word in verb.get_aliases().chain([verb.get_name()]) {
                 let is_listed = section
                     .lines()
