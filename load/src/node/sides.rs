@@ -31,6 +31,9 @@ pub struct Sides<'l> {
 impl<'l> Sides<'l> {
     pub async fn new(lease: &'l Lease, api: &Api, sides: &[Side]) -> anyhow::Result<Self> {
         let status = api.placement().await.context("read the placement")?;
+        let place =
+            "the sides ran as processes in the home pod, so no call crossed the network of Kubernetes";
+        let notes = Vec::from_iter(status.has_pods().then(|| place.to_owned()));
         Ok(Self {
             lease,
             api: api.clone(),
@@ -38,7 +41,7 @@ impl<'l> Sides<'l> {
             tokens: Mutex::new(vec![NO_TOKEN; sides.len()]),
             found: status.desired,
             emulates_only_between_handlers: true,
-            notes: Vec::new(),
+            notes,
         })
     }
 
