@@ -13,7 +13,7 @@
 //! - No key, handler or state is replaced by that of another node without a copy.
 //!
 //! To see how:
-//! - several files are deployed in one step: `handlers/upload.rs`, then `file_swap.rs`.
+//! - several files are deployed in one step: `handlers/upload.rs`, then `handlers-folder/src/file_swap.rs`.
 //! - a file gets the name of a handler: `protocol/src/name/file_name.rs`; `handler_files.rs` if two files have the same.
 //! - a database migrates: `databases/migrations.rs` has the rule, and `handler-sql/src/migrations/plan.rs` chooses the
 //!   files.
@@ -46,8 +46,6 @@ pub mod dev;
 pub mod documents;
 mod event_log;
 mod executor;
-mod file_swap;
-pub mod folder;
 mod former_names;
 pub mod grpc_services;
 mod handler_files;
@@ -77,6 +75,8 @@ pub use agent::args::JoinArgs;
 pub use agent::join;
 pub use browser::open as open_browser;
 pub use child::child;
+pub use cleave_handlers_folder as folder;
+use cleave_handlers_folder::file_swap;
 pub use executor::executor;
 pub use home::args::{NodeArgs, UpArgs, quoted};
 pub use home::up::up;

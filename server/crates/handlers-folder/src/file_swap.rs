@@ -14,16 +14,16 @@ use serde::{Deserialize, Serialize};
 const JOURNAL: &str = ".deployment.json";
 
 /// Two paths in the folder. The source has a [`temporary`] name, and is on the disk.
-pub(crate) struct Replacement {
-    pub(crate) source: PathBuf,
-    pub(crate) target: PathBuf,
+pub struct Replacement {
+    pub source: PathBuf,
+    pub target: PathBuf,
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot write `{}`: {cause}", path.display())]
-pub(crate) struct Error {
-    pub(crate) path: PathBuf,
-    pub(crate) cause: io::Error,
+pub struct Error {
+    pub path: PathBuf,
+    pub cause: io::Error,
 }
 
 /// One file in the journal.
@@ -37,20 +37,20 @@ struct Change {
 }
 
 /// A file of a deployment that has not ended.
-pub(crate) struct Unfinished {
-    pub(crate) file: String,
+pub struct Unfinished {
+    pub file: String,
     /// What belongs in its place.
-    pub(crate) former: Option<PathBuf>,
+    pub former: Option<PathBuf>,
 }
 
 /// Keeps the files of the folder from being swapped until it is dropped, also by another process.
-pub(crate) struct FolderLock {
+pub struct FolderLock {
     _folder: Option<File>,
 }
 
 impl FolderLock {
     /// Waits for the lock. Some network file systems have none, and are used without.
-    pub(crate) fn acquire(folder: &Path) -> Self {
+    pub fn acquire(folder: &Path) -> Self {
         Self {
             _folder: File::open(folder).ok().filter(|file| file.lock().is_ok()),
         }
@@ -58,7 +58,7 @@ impl FolderLock {
 }
 
 /// Renames each source to its target, and waits for the disk.
-pub(crate) fn replace_all(folder: &Path, replacements: &[Replacement]) -> Result<(), Error> {
+pub fn replace_all(folder: &Path, replacements: &[Replacement]) -> Result<(), Error> {
     let _lock = FolderLock::acquire(folder);
     undo(folder)?;
     if let [Replacement { source, target }] = replacements {
@@ -80,7 +80,7 @@ pub(crate) fn replace_all(folder: &Path, replacements: &[Replacement]) -> Result
 }
 
 /// Returns the files that a deployment has changed without reaching its commit.
-pub(crate) fn unfinished(folder: &Path) -> Result<Vec<Unfinished>, Error> {
+pub fn unfinished(folder: &Path) -> Result<Vec<Unfinished>, Error> {
     let journal = folder.join(JOURNAL);
     if !journal.exists() {
         return Ok(Vec::new());
@@ -144,7 +144,7 @@ fn swap(folder: &Path, replacements: &[Replacement], changes: &[Change]) -> Resu
 }
 
 /// Undoes an unfinished deployment. Can be repeated, if it is interrupted itself.
-pub(crate) fn undo(folder: &Path) -> Result<(), Error> {
+pub fn undo(folder: &Path) -> Result<(), Error> {
     if !folder.join(JOURNAL).exists() {
         return Ok(());
     }

@@ -6,6 +6,10 @@
 //! The folder is also scanned every second, because some changes cause no event: the folder was replaced, it is a link
 //! with a new target, or the target of a linked file changed. If the system provides no events, only the scans find
 //! changes. Only visible `.wasm` and `.cwasm` files are considered.
+//!
+//! [`file_swap`] replaces several files in one step.
+
+pub mod file_swap;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -73,14 +77,14 @@ impl PendingFile {
 
 /// The metadata that changes when a file is replaced or written. For a link, it includes that of the target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FileFingerprint {
+pub struct FileFingerprint {
     own: [i64; 6],
     target: Option<[i64; 6]>,
 }
 
 impl FileFingerprint {
     /// Returns `None` if the file does not exist.
-    pub(crate) fn read(path: &Path) -> Option<Self> {
+    pub fn read(path: &Path) -> Option<Self> {
         let fields = |metadata: fs::Metadata| {
             [
                 metadata.dev() as i64,
@@ -392,7 +396,7 @@ pub fn free_handler_name(path: &Path, is_taken: impl Fn(&HandlerName) -> bool) -
 }
 
 /// Returns the first of `STEM`, `STEM-2` and so on that is not taken.
-pub(crate) fn free_name(stem: &str, is_taken: impl Fn(&HandlerName) -> bool) -> HandlerName {
+pub fn free_name(stem: &str, is_taken: impl Fn(&HandlerName) -> bool) -> HandlerName {
     let numbered = (2_u64..).map(|number| format!("{stem}-{number}"));
     std::iter::once(stem.to_owned())
         .chain(numbered)
