@@ -49,7 +49,7 @@ pub(super) fn foreign_pod_is_refused(shop: &Shop<'_>) {
     });
     assert!(!shop.pod(name).is_ready);
     let nodes = shop.fetch(&endpoints::NODES).expect("home answers").items;
-    let foreign = nodes.iter().find(|node| node.name.as_str() == name);
+    let foreign = nodes.iter().find(|node| node.name.as_str().starts_with(name));
     assert!(
         foreign.is_none_or(|node| node.certificate.is_none()),
         "{foreign:?}"

@@ -47,6 +47,8 @@ pub(super) struct Pod {
     pub(super) name: String,
     pub(super) group: String,
     pub(super) machine: String,
+    /// The name of its node in Cleave.
+    node: String,
     pub(super) address: String,
     /// False also while it is being deleted.
     pub(super) is_ready: bool,
@@ -57,22 +59,23 @@ impl Pod {
     fn read(pod: &Value) -> Self {
         let metadata = &pod["metadata"];
         let container = &pod["status"]["containerStatuses"][0];
+        let (name, machine) = (text(&metadata["name"]), text(&pod["spec"]["nodeName"]));
         Self {
-            name: text(&metadata["name"]).to_owned(),
+            name: name.to_owned(),
+            node: if name == HOME_POD { HOME.to_owned() } else { format!("{name}@{machine}") },
             group: metadata["labels"]["cleave/group"]
                 .as_str()
                 .unwrap_or(HOME)
                 .to_owned(),
-            machine: text(&pod["spec"]["nodeName"]).to_owned(),
+            machine: machine.to_owned(),
             address: text(&pod["status"]["podIP"]).to_owned(),
             is_ready: container["ready"] == true && metadata["deletionTimestamp"].is_null(),
             restarts: container["restartCount"].as_u64().unwrap_or_default(),
         }
     }
 
-    /// Returns the name of its node in Cleave.
     pub(super) fn node(&self) -> &str {
-        if self.name == HOME_POD { HOME } else { &self.name }
+        &self.node
     }
 }
 

@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 use cleave_protocol::api::endpoints;
 
 use super::customers::PRODUCT_PAGE;
-use super::shop::{Pod, Shop, poll, require};
+use super::shop::{HOME_POD, Pod, Shop, poll, require};
 
 pub(super) fn name_pods_and_machines(shop: &Shop<'_>) {
-    let pods = shop.pods();
-    let machines = BTreeSet::from_iter(pods.iter().map(|pod| pod.machine.as_str()));
+    let mut pods = shop.pods();
+    pods.retain(|pod| pod.name != HOME_POD);
+    let mut machines = BTreeSet::from_iter(pods.iter().map(|pod| pod.machine.as_str()));
     assert!(machines.len() > 1, "the pods are not spread: {pods:#?}");
+    machines.insert("home");
 
     let table = shop.cleave("node ls --wide").ok().stdout;
     for pod in &pods {
