@@ -8,6 +8,7 @@
 //! `outbox` sends the messages for other engines. `home_engine` is the one with the state of the handlers, `sqlite` the
 //! one for one machine, and `moves` moves queues to another one. `side` processes the messages of experiments.
 
+mod attempt_trace;
 mod commit;
 mod consumer;
 mod counted;
@@ -67,6 +68,7 @@ use tokio::sync::watch;
 use crate::state::StateStore;
 use crate::transactions::Transactions;
 
+pub use attempt_trace::is_like_attempt_trace;
 pub use cleave_queue_engines::Error;
 pub use consumer::{ConsumerConfig, Consumers, ErrorFormatter};
 pub use dispatch::QueueDispatch;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::Call;
-use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan, new_span_id, new_trace_id};
+use cleave_call::telemetry::{ALWAYS_SLOW, OpenSpan, new_span_id};
 use cleave_protocol::api::queues::{DeliveryFailure, LastError};
 use cleave_protocol::format::plural;
 use cleave_protocol::span::Link;
@@ -23,6 +23,7 @@ use super::attempt_context::AttemptContext;
 use super::attempt_outcome::AttemptOutcome;
 use super::attempt_span::{begin_span, end_span};
 use crate::queue::LeasedMessage;
+use crate::queue::attempt_trace::new_attempt_trace;
 use crate::queue::sender::{SENDER, Sender};
 use crate::transactions::Effects;
 
@@ -59,7 +60,7 @@ impl Attempt {
     pub(in crate::queue) async fn run(context: Arc<AttemptContext>, lease: LeasedMessage) -> Self {
         // The attempt starts a new trace, linked to the one that enqueued, because the wait between them may be long.
         let trace = TraceContext {
-            trace_id: new_trace_id(),
+            trace_id: new_attempt_trace(),
             span_id: new_span_id(),
             sampled: lease.trace.is_some_and(|trace| trace.sampled),
         };
