@@ -9,11 +9,12 @@ use cleave_protocol::encoding_layout::EncodingLayout;
 use cleave_protocol::http_call::Headers;
 use cleave_protocol::value::{Reader, put_str};
 use cleave_protocol::{FunctionPath, HandlerName, InvalidInput, TypeHash, invalid};
+use serde::{Deserialize, Serialize};
 
 use crate::binding::without_option;
 
 /// The keys `guard`, `unguarded` and `fill` of a public interface.
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Access {
     pub guard: Option<GuardName>,
     /// Functions that everyone may call.
@@ -23,7 +24,7 @@ pub struct Access {
 }
 
 /// A guard as `cleave.toml` names it.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct GuardName {
     pub function: FunctionPath,
     /// The handler in `[interface]`. Unlike for other calls, no other one takes its place.
@@ -31,7 +32,7 @@ pub struct GuardName {
 }
 
 /// Where the value of a parameter comes from.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Source {
     /// What the guard has returned.
     Identity,

@@ -93,11 +93,20 @@ impl ErrorCases {
         result: &'r [u8],
         secrets: &Secrets,
     ) -> Result<HandlerError<'r>, ValueError> {
+        self.describe_with(result, |json| redact_json(secrets, json))
+    }
+
+    /// Like [`Self::describe`], with a function that removes the secrets.
+    pub fn describe_with<'r>(
+        &'r self,
+        result: &'r [u8],
+        redact: impl FnOnce(&mut Value),
+    ) -> Result<HandlerError<'r>, ValueError> {
         let encoded = result.get(1..).unwrap_or_default();
         let decode = |ty| json::decode(ty, encoded, Style::Strict);
         let original = self.ty.as_ref().map_or(Ok(Value::Null), decode)?;
         let mut json = original.clone();
-        redact_json(secrets, &mut json);
+        redact(&mut json);
         let has_trapped = json["call-failed"]["code"] == ErrorCode::Trapped as u16;
         if let Some(Value::String(text)) = json.pointer_mut("/call-failed/message") {
             // Further lines are the details of a service's status, which can have a stack.

@@ -3,6 +3,7 @@
 //! It is a snapshot, which is replaced when a handler changes. What is left out has a note with the reason.
 
 mod descriptors;
+mod sent;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -20,6 +21,8 @@ use crate::generate::{self, Changes};
 use crate::history::{Current, Function, Histories, History};
 use crate::proto_file;
 use crate::rules::{Rules, key};
+
+pub use sent::SentApi;
 
 const BREAKS: &str = "this version breaks existing clients";
 const REMEDY: &str =
