@@ -561,7 +561,7 @@ impl Harness {
             router: Arc::clone(&router),
             recorder: Arc::clone(&recorder),
             sampler: Arc::clone(&sampler),
-            queues: queues.clone(),
+            site: cleave_ingress::Site::Home(queues.clone()),
             home: Arc::clone(&home) as _,
             websockets: Arc::clone(&websockets),
             ingress_routes: IngressRoutes::new(name("till"), Vec::new(), BTreeSet::new()),

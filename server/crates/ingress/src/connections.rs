@@ -100,7 +100,7 @@ impl ClientKind {
 
 /// Spawns the requests of HTTP/2 connections as tasks.
 #[derive(Clone)]
-struct TokioSpawner(Tasks);
+pub(crate) struct TokioSpawner(pub(crate) Tasks);
 
 impl<F: Future<Output: Send> + Send + 'static> hyper::rt::Executor<F> for TokioSpawner {
     fn execute(&self, task: F) {

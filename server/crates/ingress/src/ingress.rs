@@ -15,6 +15,7 @@ mod error_page;
 mod functions;
 mod guard;
 mod origins;
+pub(crate) mod relay;
 mod request;
 mod request_span;
 mod response;
@@ -56,6 +57,7 @@ use super::{forwarded, headers};
 pub use admission::Admission;
 pub use functions::CallTokens;
 pub use origins::Origins;
+pub(crate) use route_limits::LimitTable;
 pub use route_limits::RouteLimits;
 pub use routes::{DEFAULT_ROOT, IngressRoutes, RoutePattern};
 pub(super) use shutdown_responder::{duplicate_listener, refuse_connections};
@@ -139,7 +141,7 @@ pub(super) async fn respond(
     let ending = ending.unwrap_or_else(|| http_status::of_handler(response.status().as_u16()).into());
     if is_counted {
         let outcome = if has_failed { ending.failure() } else { Outcome::Succeeded };
-        context.router.edges().count_request(began.elapsed(), outcome);
+        context.count_request(began.elapsed(), outcome);
     }
     note_outcome(context, &request, response.status(), trace);
     span.end(&mut response, ending, has_failed);
@@ -154,11 +156,16 @@ pub(super) fn refuse_unknown_side() -> Response<ResponseBody> {
     error_page::problem_response(&failure).map(ResponseBody::from)
 }
 
+/// Answers a request to a pod that has no settings yet.
+pub(super) fn refuse_unready() -> Response<ResponseBody> {
+    error_page::problem_response(&Failure::not_ready()).map(ResponseBody::from)
+}
+
 /// Counts a refused request, or offers a served one to later load tests.
 fn note_outcome(context: &Context, request: &Request<()>, status: StatusCode, trace: TraceContext) {
     // Browsers ask every site for this file.
     if status.is_client_error() && request.uri().path() != "/favicon.ico" {
-        context.router.edges().count_refusal();
+        context.count_refusal();
     }
 
     // Only a trace tells which handlers it has reached. Without its credentials, a request would not succeed again.
@@ -353,7 +360,7 @@ fn redirect(status: StatusCode, to: &str) -> Response<ResponseBody> {
 fn redirect_to_trace(context: &Context, is_owner: bool, id: TraceId) -> Response<ResponseBody> {
     // The address of the web UI can change.
     let mut response = redirect(StatusCode::TEMPORARY_REDIRECT, &trace_url(context, is_owner, id));
-    if let Ok(start_id) = HeaderValue::try_from(context.home.status().start_id) {
+    if let Ok(start_id) = HeaderValue::try_from(context.home.ui().start_id) {
         response.headers_mut().insert(START_ID_HEADER, start_id);
     }
     response
@@ -395,9 +402,9 @@ fn is_local<B>(request: &Request<B>) -> bool {
 
 /// Returns the URL of a trace in the UI. The owner gets the local one, which needs no login.
 fn trace_url(context: &Context, is_owner: bool, trace_id: TraceId) -> String {
-    let status = context.home.status();
-    let public = status.ui_url.filter(|_| !is_owner);
-    let ui = public.unwrap_or_else(|| format!("http://{}", status.ui));
+    let ui = context.home.ui();
+    let public = ui.url.filter(|_| !is_owner);
+    let ui = public.unwrap_or_else(|| format!("http://{}", ui.address));
     format!("{ui}/traces/{trace_id}")
 }
 

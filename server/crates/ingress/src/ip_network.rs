@@ -1,5 +1,6 @@
 //! `IpNetwork`: the address of one machine or of a network, such as `10.0.0.0/8`.
 
+use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
@@ -20,6 +21,12 @@ impl IpNetwork {
 /// Returns true if the address belongs to one of the networks.
 pub fn any_contains(networks: &[IpNetwork], address: IpAddr) -> bool {
     networks.iter().any(|network| network.contains(address))
+}
+
+impl fmt::Display for IpNetwork {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0, f)
+    }
 }
 
 impl FromStr for IpNetwork {

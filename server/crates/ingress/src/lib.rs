@@ -9,11 +9,13 @@
 //! To see how:
 //! - a WebSocket connection is served: `ingress/upgrade.rs`, then `websocket/session.rs`.
 //! - a request reaches a side of an experiment: `sides.rs`.
+//! - a pod of Kubernetes serves requests: `pods.rs`.
 //! - a guard is asked: `ingress/guard.rs`; the rules are in `grpc/src/access.rs`.
 //! - a load test calls a function that is not public: `ingress/functions/call_tokens.rs`.
 //!
 //! Not here: the API (`cleave-api`).
 
+pub mod application;
 pub mod blocking;
 pub mod body;
 pub mod connections;
@@ -24,11 +26,13 @@ pub mod https;
 mod ingress;
 mod ip_network;
 mod listener;
+pub mod pods;
 pub mod session_cookie;
 mod sides;
 mod websocket;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -38,7 +42,7 @@ pub use listener::Listener;
 pub use sides::{SideIngress, Sides};
 pub use websocket::{WebsocketLimits, WebsocketService};
 
-use cleave_broker::queue::Queues;
+use cleave_broker::queue::{Queues, is_like_attempt_trace};
 use cleave_call::dispatch::boxed_in_place;
 use cleave_call::telemetry::{Recorder, Sampler, redact_error};
 use cleave_call::wit_type::FunctionType;
@@ -50,13 +54,15 @@ use cleave_grpc::public::PublicApi;
 use cleave_protocol::api::Status;
 use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::format::duration;
-use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName, TraceId};
+use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName, Outcome, TraceId};
 use cleave_router::Router;
 use futures_util::future::{BoxFuture, join_all};
 use hyper::body::Incoming;
 use tokio::sync::watch;
 
+use application::Application;
 use connections::{ClientKind, Peer};
+use pods::HomeLink;
 use sides::UnknownSide;
 
 /// Shared state of the ingress.
@@ -67,9 +73,8 @@ pub struct Context {
     pub recorder: Arc<Recorder>,
     /// Decides which requests are traced.
     pub sampler: Arc<Sampler>,
-    /// Knows the traces of attempts, which no request may join.
-    pub queues: Queues,
-    pub home: Arc<dyn HomeState>,
+    pub site: Site,
+    pub home: Arc<dyn Application>,
     /// Handlers of the ingress.
     pub ingress_routes: IngressRoutes,
     /// Refuses requests to the ingress during an overload.
@@ -94,7 +99,36 @@ pub struct Context {
     pub sides: Sides,
 }
 
+/// Where an ingress runs.
+#[derive(Clone)]
+pub enum Site {
+    /// The queues know the traces of attempts, which no request may join.
+    Home(Queues),
+    Pod(Arc<HomeLink>),
+}
+
 impl Context {
+    fn is_attempt_trace(&self, id: TraceId) -> bool {
+        match &self.site {
+            Site::Home(queues) => queues.transactions().contains(id),
+            Site::Pod(_) => is_like_attempt_trace(id),
+        }
+    }
+
+    fn count_request(&self, latency: Duration, outcome: Outcome) {
+        self.router.edges().count_request(latency, outcome);
+        if let Site::Pod(link) = &self.site {
+            link.count_request(latency, outcome);
+        }
+    }
+
+    fn count_refusal(&self) {
+        match &self.site {
+            Site::Home(_) => self.router.edges().count_refusal(),
+            Site::Pod(link) => link.count_refusal(),
+        }
+    }
+
     /// Returns the error of the call for a request without its secrets, and with the ingress's timeout if that has passed.
     fn request_error(&self, error: CallError, began: Instant) -> CallError {
         let mut error = redact_error(self.recorder.secrets(), error);
@@ -161,6 +195,11 @@ pub trait HomeState: Send + Sync + 'static {
     /// Returns true if the node can serve calls.
     fn is_ready(&self) -> bool;
 
+    /// Returns true for the address of a pod that passes requests on.
+    fn is_ingress_pod(&self, _address: IpAddr) -> bool {
+        false
+    }
+
     /// Returns a counter that increases when handlers, nodes or the placement change.
     fn changes(&self) -> watch::Receiver<u64>;
 }
@@ -192,7 +231,9 @@ async fn serve_until_cancelled(listener: Listener, context: Arc<Context>, tasks:
         let selected = context.sides.select(request.headers_mut());
         let selected =
             selected.map(|side| side.unwrap_or_else(|| (Arc::clone(&context), body_tasks.clone())));
-        if let Some(peer) = request.extensions().get::<Peer>().copied() {
+        if let Some(peer) = request.extensions().get::<Peer>().copied()
+            && !context.home.is_ingress_pod(peer.ip)
+        {
             forwarded::set_headers(request.headers_mut(), peer, &proxies);
         }
         // Boxed, because each service around this one would copy it.

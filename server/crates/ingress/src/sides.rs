@@ -61,7 +61,7 @@ impl Context {
             websockets: side.websockets,
             served_pages: Arc::new(IgnoredPages),
             sides: Sides::default(),
-            queues: self.queues.clone(),
+            site: self.site.clone(),
             home: Arc::clone(&self.home),
             ingress_routes: self.ingress_routes.clone(),
             origins: self.origins.clone(),

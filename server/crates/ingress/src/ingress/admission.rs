@@ -34,6 +34,10 @@ impl Admission {
         }
     }
 
+    pub(crate) fn route_limits(&self) -> &Arc<RouteLimits> {
+        &self.route_limits
+    }
+
     /// Returns the refusal of a request above the rate limit of its route, and counts it on its edge. It needs no body.
     pub(super) fn limit_rate(
         &self,

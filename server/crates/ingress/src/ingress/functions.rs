@@ -17,8 +17,10 @@ use cleave_call::dispatch::{Call, Dispatch, Reply};
 use cleave_call::telemetry::Propagated;
 use cleave_common::shutdown::Tasks;
 use cleave_grpc::access::Gate;
+use cleave_grpc::errors::HandlerError;
 use cleave_grpc::public::{PublicApi, PublicFunction};
 use cleave_protocol::http_call::Headers;
+use cleave_protocol::value::ValueError;
 use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, TraceContext, TypeHash};
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -27,9 +29,9 @@ use tokio::sync::Semaphore;
 use super::guard::{self, Refused};
 use super::request::{ClientBody, forwarded_headers};
 use super::response::ResponseBody;
-use crate::Context;
 use crate::blocking::run_blocking;
 use crate::error::Failure;
+use crate::{Context, Site};
 
 pub use call_tokens::CallTokens;
 
@@ -120,6 +122,21 @@ impl Exchange<'_> {
             identity,
             headers,
         }))
+    }
+
+    /// Describes the `err` of a function for its client. Only home knows all secrets.
+    async fn describe_error<'r>(
+        &self,
+        function: &'r PublicFunction,
+        result: &'r [u8],
+    ) -> Result<HandlerError<'r>, ValueError> {
+        let errors = &function.errors;
+        let error = errors.describe(result, self.context.recorder.secrets())?;
+        let Site::Pod(link) = &self.context.site else {
+            return Ok(error);
+        };
+        let redacted = link.redact(error.json, error.case).await;
+        errors.describe_with(result, |json| *json = redacted)
     }
 
     pub(super) async fn call(

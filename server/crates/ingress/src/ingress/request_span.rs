@@ -45,7 +45,7 @@ impl<'r> RequestSpan<'r> {
         // Calls with the trace of a queue's attempt belong to that attempt. A request must not, so it starts a trace of
         // its own.
         let inbound = propagation::extract(request.headers());
-        let inbound = inbound.filter(|inbound| !context.queues.transactions().contains(inbound.trace_id));
+        let inbound = inbound.filter(|inbound| !context.is_attempt_trace(inbound.trace_id));
         let mut own = Self {
             context,
             request,

@@ -210,6 +210,11 @@ impl ResponseBody {
         Self(Content::GrpcStream(body))
     }
 
+    /// Passes on a body of home, with its trailers.
+    pub(super) fn relayed(body: hyper::body::Incoming) -> Self {
+        Self::grpc_stream(tonic::body::Body::new(body))
+    }
+
     /// Ends the span of the request with this body: now, unless the body is streamed.
     pub(super) fn end_span(&mut self, span: OpenSpan) {
         if let Content::Streamed(body) = &mut self.0 {

@@ -12,6 +12,7 @@ use cleave_protocol::policy::RateLimit;
 use cleave_protocol::{CallError, ErrorCode, HandlerName, InvalidInput, invalid, url};
 use http::Uri;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
 use super::routes::{RoutePattern, handler_in_path};
 
@@ -38,6 +39,13 @@ struct LimitedRoute {
     limiter: RateLimiter,
 }
 
+/// The limits without their counts.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LimitTable {
+    is_enabled: bool,
+    routes: Vec<(RoutePattern, HandlerName, Option<RateLimit>)>,
+}
+
 impl RouteLimits {
     /// Creates the limits of all routes. The default pattern is that of the root handler.
     pub fn new(
@@ -60,10 +68,21 @@ impl RouteLimits {
 
     /// Returns the same limits, which count requests apart from these.
     pub fn duplicate(&self) -> Self {
+        Self::from_table(self.table())
+    }
+
+    pub(crate) fn from_table(table: LimitTable) -> Self {
+        Self::new(table.routes.into_iter(), table.is_enabled)
+    }
+
+    pub(crate) fn table(&self) -> LimitTable {
         let state = self.state.lock();
         let routes = state.routes.iter();
         let routes = routes.map(|route| (route.pattern.clone(), route.handler.clone(), route.limit));
-        Self::new(routes, state.is_enabled)
+        LimitTable {
+            is_enabled: state.is_enabled,
+            routes: routes.collect(),
+        }
     }
 
     /// Returns the routes that have a limit.

@@ -7,6 +7,8 @@
 //! A handler below a prefix sees its path without that prefix, unless it keeps it. Prefixes are compared in
 //! their normal form; the rest of the path stays as it was sent.
 
+mod sent;
+
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -24,7 +26,7 @@ use parking_lot::RwLock;
 use crate::error::Failure;
 
 /// A host, a path, or both, such as `blog.localhost/admin`. The default matches every request.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct RoutePattern {
     /// In lower case. `None` matches every host.
     host: Option<String>,

@@ -5,7 +5,6 @@
 use bytes::Bytes;
 use cleave_call::json::{self, Style};
 use cleave_grpc::access::{Guard, GuardName};
-use cleave_protocol::api::handlers::{Handler, HandlerState};
 use cleave_protocol::http_call::FORWARDED_PREFIX;
 use cleave_protocol::{CallError, ErrorCode, HandlerName};
 use http::header::{SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE};
@@ -146,9 +145,7 @@ impl Upgrade {
 fn check_guarded_names(context: &Context) -> Result<(), Refused> {
     for name in context.websocket_guards.keys() {
         // The exports of a handler that is loading or stopped are not known.
-        let is_out_of_service =
-            |handler: &Handler| handler.name == *name && handler.state != HandlerState::Serving;
-        if !events::are_exported_by(context, name) && !context.home.handlers().iter().any(is_out_of_service) {
+        if !events::are_exported_by(context, name) && context.home.is_serving(name) != Some(false) {
             let reason = format!(
                 "`guards` in [websocket] has `{name}`, which is no handler that accepts WebSockets; correct or remove the entry"
             );

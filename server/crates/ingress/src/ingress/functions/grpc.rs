@@ -121,9 +121,9 @@ async fn answer(exchange: &Exchange<'_>, body: ClientBody) -> Result<Response<Re
         Failed::new(status::from_call_error(&shown), &error)
     })?;
     if reply.is_err {
-        let error = function
-            .errors
-            .describe(&reply.value, context.recorder.secrets())
+        let error = exchange
+            .describe_error(function, &reply.value)
+            .await
             .map_err(|error| Status::internal(format!("the error is invalid: {error}")))?;
         return Err(Failed(
             binding(function).encode_error(&error),

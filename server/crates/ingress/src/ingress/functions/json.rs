@@ -154,9 +154,9 @@ async fn call(
     let invalid =
         |error| Failure::bad_gateway(format!("`{}` returned an invalid value: {error}", function.path));
     if reply.is_err {
-        let error = function
-            .errors
-            .describe(&reply.value, context.recorder.secrets())
+        let error = exchange
+            .describe_error(function, &reply.value)
+            .await
             .map_err(invalid)?;
         let failure = Failure::from_handler_error(&error).with_trace_id(exchange.trace.trace_id);
         let mut problem = serde_json::to_value(failure.problem()).expect("a problem is text and numbers");

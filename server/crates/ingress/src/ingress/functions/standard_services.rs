@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use cleave_grpc::Status;
 use cleave_grpc::public::PublicApi;
-use cleave_protocol::api::handlers::HandlerState;
 use futures_util::{Stream, StreamExt as _, stream};
 use http::Response;
 use tokio_util::sync::CancellationToken;
@@ -17,7 +16,7 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 use tonic_reflection::server::Builder;
 
 use super::Exchange;
-use crate::HomeState;
+use crate::application::Application;
 use crate::ingress::request::ClientBody;
 use crate::ingress::response::ResponseBody;
 
@@ -86,7 +85,7 @@ fn reflection<'d>(api: &PublicApi, own_name: &str, descriptors: &'d mut Vec<u8>)
 /// The health of the node, which has the empty name, and of the handler behind each service.
 #[derive(Clone)]
 struct Health {
-    home: Arc<dyn HomeState>,
+    home: Arc<dyn Application>,
     shutdown: CancellationToken,
 }
 
@@ -97,13 +96,10 @@ impl Health {
         }
         let api = self.home.public_api();
         match api.services().find(|(_, service)| service.full_name() == name) {
-            Some((interface, _)) => {
-                let mut handlers = self.home.handlers().into_iter();
-                match handlers.find(|handler| handler.name == interface.handler) {
-                    Some(handler) if handler.state == HandlerState::Serving => ServingStatus::Serving,
-                    _ => ServingStatus::NotServing,
-                }
-            }
+            Some((interface, _)) => match self.home.is_serving(&interface.handler) {
+                Some(true) => ServingStatus::Serving,
+                _ => ServingStatus::NotServing,
+            },
             None if name.is_empty() => ServingStatus::Serving,
             None => ServingStatus::ServiceUnknown,
         }
