@@ -25,6 +25,7 @@ use cleave_cluster_store::{ClusterData, ClusterStore, Document, DocumentStorage,
 use cleave_common::clock::Clock;
 use cleave_common::shutdown::Tasks;
 use cleave_config::Config;
+use cleave_ingress::pods::IngressPods;
 use cleave_kubernetes::ApiServer;
 use cleave_placement::children::{NodeCommand, RestartPolicy};
 use cleave_placement::{
@@ -92,7 +93,8 @@ impl ClusterConfig<'_> {
     pub(super) fn start(self, services: &Arc<Services>, placement: Placement) -> anyhow::Result<Cluster> {
         let clock = self.recorder.clock().clone();
         let sockets = clean_socket_directory(self.data)?;
-        let (local_node, control_messages) = self.start_local_node(services, &sockets)?;
+        let ingress_pods = Arc::new(IngressPods::default());
+        let (local_node, control_messages) = self.start_local_node(services, &sockets, &ingress_pods)?;
         let address = local_node.quic.local_addr();
         let store = self
             .store
@@ -115,7 +117,7 @@ impl ClusterConfig<'_> {
         let (placement, intake) = PlacementController::channel(defaults, placement, Inventory::default());
         let (nodes, events) = self.start_nodes(&local_node, machines.clone(), event_log, sockets)?;
         let pods = match &self.kubernetes {
-            Some(api) => Some(Pods::start(&self, api, &nodes, &placement, intake)),
+            Some(api) => Some(Pods::start(&self, api, &nodes, &placement, intake, ingress_pods)),
             None => {
                 self.start_reconciler(&nodes, intake, events);
                 None
@@ -233,6 +235,7 @@ impl ClusterConfig<'_> {
         &self,
         services: &Arc<Services>,
         sockets: &Path,
+        ingress_pods: &Arc<IngressPods>,
     ) -> anyhow::Result<(Arc<LocalNode>, ControlMessages)> {
         let router = self.router();
         let runtime = cleave_host_bindings::runtime(
@@ -249,7 +252,7 @@ impl ClusterConfig<'_> {
         runtime.start_maintenance(self.tasks);
         let mut services = Arc::clone(services) as Dispatcher;
         if self.kubernetes.is_some() {
-            services = FetchService::add_to(services, &runtime);
+            services = FetchService::add_to(services, &runtime, ingress_pods);
         }
         let local = LocalDispatch::dispatcher(Arc::clone(&runtime), Some(services));
         let (control, control_messages) = mpsc::channel(CONTROL_QUEUE_MAX);

@@ -16,6 +16,7 @@ mod initial_scan;
 mod inventory;
 mod lessons;
 mod listeners;
+mod pod_ingress;
 mod project;
 mod removal;
 mod side;

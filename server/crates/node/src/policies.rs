@@ -224,6 +224,8 @@ impl PolicyApi for HomePolicies {
             let limit = change.rate_limit.map(|limit| format!("the rate limit {limit}"));
             let limit = limit.as_deref().unwrap_or("no rate limit");
             self.record_change(None, format!("the route `{}` now has {limit}", change.route));
+            // Pods of the ingress get it with the next inventory.
+            self.handlers.notify_switched();
         }
         Ok(())
     }

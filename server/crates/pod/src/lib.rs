@@ -1,6 +1,7 @@
 //! `cleave pod`: the node in a pod of Kubernetes. It is a worker like a child, but starts and ends without home.
 //!
 //! `join` gets its certificate, `loader` its components, `pod` reports to home, and `probes` answers the kubelet.
+//! `ingress` accepts requests.
 //!
 //! Invariants:
 //! - A pod reports a handler only when it can start instances of it without home.
@@ -9,6 +10,7 @@
 //!
 //! Not here: which handlers it runs. Home decides that in `cleave-kubernetes`.
 
+mod ingress;
 mod join;
 mod loader;
 mod pod;
@@ -31,6 +33,7 @@ use cleave_transport as transport;
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 
+use self::ingress::Ingress;
 use self::join::Joined;
 use self::pod::Pod;
 use self::probes::Readiness;
@@ -89,11 +92,17 @@ async fn serve(args: PodArgs) -> anyhow::Result<()> {
     };
     let (worker, inbox) = Worker::start(config, &tasks)?;
     let pod = Pod::start(worker, admission.home, lost_after, &tasks);
+    // Before the loader, which would call the pod ready.
+    let ingress = if args.ingress {
+        Some(Ingress::start(&pod, ip, &readiness, &tasks).await?)
+    } else {
+        None
+    };
     let loading = loader::keep_loading(Arc::clone(&pod), readiness.clone());
     tasks.spawn("loader", tasks.token().run_until_cancelled_owned(loading));
 
     let serving = async move {
-        let end = wait_for_end(&pod, signals, &readiness, authority);
+        let end = wait_for_end(&pod, ingress.as_ref(), signals, &readiness, authority);
         pod.worker.serve(inbox, end, |message| pod.follow(message)).await;
     };
     let served = tasks.spawn("pod", serving).await;
@@ -106,6 +115,7 @@ async fn serve(args: PodArgs) -> anyhow::Result<()> {
 /// Returns when the node can drain. It follows the routes until then.
 async fn wait_for_end(
     pod: &Pod,
+    ingress: Option<&Ingress>,
     mut signals: ShutdownSignals,
     readiness: &Readiness,
     authority: [u8; 32],
@@ -117,15 +127,16 @@ async fn wait_for_end(
         () = join::authority_replaced(authority) => false,
     };
     readiness.end();
+    let deadline = tokio::time::Instant::now() + RELEASE_WAIT_MAX;
+    // Until then, its requests need the routes.
+    if let Some(ingress) = ingress {
+        ingress.close().await;
+    }
     pod.announce_end();
 
     if !has_home {
         tracing::warn!("the home node has another certificate authority; this pod starts again to join it");
-    } else if pod.has_routes()
-        && tokio::time::timeout(RELEASE_WAIT_MAX, pod.released())
-            .await
-            .is_err()
-    {
+    } else if pod.has_routes() && tokio::time::timeout_at(deadline, pod.released()).await.is_err() {
         tracing::warn!(
             "the home node has not released this pod within {RELEASE_WAIT_MAX:?}; it is away, or the pod has no successor"
         );

@@ -3,13 +3,14 @@
 //! It reports to the sender of its last orders. So a new home process adopts it with one message.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use cleave_call::dispatch::{Call, Dispatch as _};
 use cleave_call::rejection::FILE_BYTES_MAX;
 use cleave_call::telemetry::{Propagated, unsampled_context};
 use cleave_common::shutdown::Tasks;
+use cleave_ingress::pods::PodIngress;
 use cleave_node::worker::{ProcessMonitor, Worker};
 use cleave_protocol::control::{Control, NodeRoute};
 use cleave_protocol::pod::{
@@ -31,6 +32,8 @@ pub(crate) struct Pod {
     pub(crate) orders: watch::Sender<PodOrders>,
     /// The loader's part of the status. The numbers of the routes and the orders are added when it is sent.
     pub(crate) report: watch::Sender<PodReport>,
+    /// Set in a pod of the ingress.
+    pub(crate) ingress: OnceLock<Arc<PodIngress>>,
     process: watch::Sender<PodProcess>,
 }
 
@@ -59,6 +62,7 @@ impl Pod {
                 started_unix_ms: worker.recorder().clock().now_ms(),
                 ..PodProcess::default()
             }),
+            ingress: OnceLock::new(),
             worker,
         });
         let reporting = Arc::clone(&pod).keep_reporting(lost_after / STATUSES_UNTIL_LOST);
@@ -155,7 +159,7 @@ impl Pod {
                     ..report.borrow_and_update().clone()
                 },
                 process: *self.process.borrow(),
-                ingress: None,
+                ingress: self.ingress.get().map(|ingress| ingress.report()),
             };
 
             let message = Control::PodStatus(Box::new(status));

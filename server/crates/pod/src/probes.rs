@@ -21,6 +21,7 @@ use tokio::net::TcpListener;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Readiness {
     has_begun: Arc<AtomicBool>,
+    is_held: Arc<AtomicBool>,
     has_ended: Arc<AtomicBool>,
 }
 
@@ -28,6 +29,11 @@ impl Readiness {
     /// The pod has loaded the handlers of its first routes.
     pub(crate) fn begin(&self) {
         self.has_begun.store(true, Ordering::SeqCst);
+    }
+
+    /// The ingress of the pod cannot serve yet, or now can.
+    pub(crate) fn set_held(&self, is_held: bool) {
+        self.is_held.store(is_held, Ordering::SeqCst);
     }
 
     /// The pod was told to end.
@@ -39,6 +45,7 @@ impl Readiness {
         match path {
             READY_PATH if self.has_ended.load(Ordering::SeqCst) => Failure::shutting_down().status(),
             READY_PATH if !self.has_begun.load(Ordering::SeqCst) => Failure::not_ready().status(),
+            READY_PATH if self.is_held.load(Ordering::SeqCst) => Failure::not_ready().status(),
             READY_PATH | LIVE_PATH => StatusCode::OK,
             _ => Failure::not_found(path).status(),
         }
@@ -73,7 +80,10 @@ mod tests {
         let readiness = Readiness::default();
         let probes = || [LIVE_PATH, READY_PATH].map(|path| readiness.status(path).is_success());
         assert_eq!(probes(), [true, false]);
+        readiness.set_held(true);
         readiness.begin();
+        assert_eq!(probes(), [true, false]);
+        readiness.set_held(false);
         assert_eq!(probes(), [true, true]);
         readiness.end();
         readiness.begin();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cleave_call::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture};
+use cleave_ingress::pods::IngressPods;
 use cleave_kubernetes::{Admissions, ApiServer, Controller, ControllerConfig};
 use cleave_placement::{PlacementController, ReconcilerInput};
 use cleave_protocol::pod::{Fetch, Item, PART_BYTES, PodStatus, fetch_function};
@@ -26,6 +27,7 @@ const READS_MAX: usize = 4;
 
 /// Home's end of the controller.
 pub(crate) struct Pods {
+    pub(crate) ingress: Arc<IngressPods>,
     statuses: mpsc::Sender<(NodeName, PodStatus)>,
     handlers_loaded: CancellationToken,
 }
@@ -38,6 +40,7 @@ impl Pods {
         nodes: &Arc<NodeRegistry>,
         placement: &PlacementController,
         input: ReconcilerInput,
+        ingress: Arc<IngressPods>,
     ) -> Self {
         let ClusterConfig { config, tasks, .. } = *cluster;
         let quic = &nodes.local_node.quic;
@@ -75,6 +78,7 @@ impl Pods {
         };
         tasks.spawn("controller", tasks.token().run_until_cancelled_owned(running));
         Self {
+            ingress,
             statuses,
             handlers_loaded,
         }
@@ -86,7 +90,10 @@ impl Pods {
         self.handlers_loaded.cancel();
     }
 
-    pub(crate) fn report(&self, node: &NodeName, status: PodStatus) {
+    pub(crate) fn report(&self, node: &NodeName, mut status: PodStatus) {
+        if let Some(report) = status.ingress.take() {
+            self.ingress.add_report(node, status.report.incarnation, &report);
+        }
         let _ = self.statuses.try_send((node.clone(), status));
     }
 }
@@ -95,15 +102,21 @@ impl Pods {
 pub(crate) struct FetchService {
     function: FunctionPath,
     runtime: Arc<Runtime>,
+    ingress: Arc<IngressPods>,
     reads: Semaphore,
     services: Dispatcher,
 }
 
 impl FetchService {
-    pub(super) fn add_to(services: Dispatcher, runtime: &Arc<Runtime>) -> Dispatcher {
+    pub(super) fn add_to(
+        services: Dispatcher,
+        runtime: &Arc<Runtime>,
+        ingress: &Arc<IngressPods>,
+    ) -> Dispatcher {
         Arc::new(Self {
             function: fetch_function(),
             runtime: Arc::clone(runtime),
+            ingress: Arc::clone(ingress),
             reads: Semaphore::new(READS_MAX),
             services,
         })
@@ -147,7 +160,7 @@ impl FetchService {
                 let runtime = Arc::clone(&self.runtime);
                 tokio::task::spawn_blocking(move || runtime.component(&hash)).await?
             }
-            Item::Ingress(_) => Err(io::ErrorKind::NotFound.into()),
+            Item::Ingress(name) => self.ingress.item(&name),
         }
     }
 }

@@ -201,6 +201,10 @@ impl HomeState for Home {
         }
     }
 
+    fn is_ingress_pod(&self, address: std::net::IpAddr) -> bool {
+        self.has_ingress_pod_at(address)
+    }
+
     fn changes(&self) -> watch::Receiver<u64> {
         self.handlers.changes()
     }

@@ -18,6 +18,9 @@ impl Home {
     ) -> (Arc<cleave_ingress::Context>, Arc<cleave_api::Context>) {
         let recent_requests = Arc::default();
         let ingress = self.ingress_context(&recent_requests);
+        if let Some(pods) = &self.pods {
+            pods.ingress.attach(&ingress);
+        }
         let api = self.api_context(&ingress, recent_requests);
         (ingress, api)
     }

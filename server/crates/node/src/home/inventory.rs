@@ -185,6 +185,7 @@ impl Home {
         }
         self.update_root();
         inventory.policies.ingress_routes = self.ingress_routes.of_every_host();
+        inventory.pod_ingress = self.pod_ingress(&inventory);
         self.placement.set_inventory_without(inventory, &removed);
         let problems = handler_problems(&self.config, &self.handlers);
         self.stores.queues.set_handler_problems(problems);

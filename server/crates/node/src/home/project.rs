@@ -13,6 +13,13 @@ use crate::folder::{check_file_name, handler_name, list_files};
 
 /// Replaces the addresses of the configuration by those that the manifests name.
 pub(super) fn use_addresses_of_pod(config: &mut Config) -> anyhow::Result<()> {
+    ensure!(
+        config.ingress.certificate.is_none(),
+        "`ingress.certificate` cannot be used, because the pods of the ingress get no private key; remove it, and end TLS \
+         in front of the Service `{}`",
+        names::SERVICE
+    );
+
     let ip = pod_ip()?;
     let any = match ip {
         IpAddr::V4(_) => IpAddr::from(Ipv4Addr::UNSPECIFIED),
