@@ -11,15 +11,23 @@ use super::given_copies::{GivenFile, copy_all};
 use crate::dev::remove_former_handlers;
 use crate::folder::{check_file_name, handler_name, list_files};
 
-/// Replaces the addresses of the configuration by those that the manifests name.
-pub(super) fn use_addresses_of_pod(config: &mut Config) -> anyhow::Result<()> {
+/// Refuses the settings that cannot work on Kubernetes.
+pub(super) fn check_config(config: &Config) -> anyhow::Result<()> {
+    ensure!(
+        config.store.is_none(),
+        "`[store]` is for a standby home node, but Kubernetes restarts the only one with its volume; remove the section"
+    );
     ensure!(
         config.ingress.certificate.is_none(),
         "`ingress.certificate` cannot be used, because the pods of the ingress get no private key; remove it, and end TLS \
          in front of the Service `{}`",
         names::SERVICE
     );
+    Ok(())
+}
 
+/// Replaces the addresses of the configuration by those that the manifests name.
+pub(super) fn use_addresses_of_pod(config: &mut Config) -> anyhow::Result<()> {
     let ip = pod_ip()?;
     let any = match ip {
         IpAddr::V4(_) => IpAddr::from(Ipv4Addr::UNSPECIFIED),

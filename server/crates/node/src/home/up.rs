@@ -39,6 +39,10 @@ pub fn up(args: UpArgs, temporary: &mut Option<DataDirectory>) -> LocalBoxFuture
 
 async fn run(args: UpArgs, temporary: &mut Option<DataDirectory>) -> anyhow::Result<()> {
     let mut config = load_config(&args)?;
+    // Before the node stands by, which would use the store.
+    if args.kubernetes {
+        project::check_config(&config)?;
+    }
     config.reloaded_file = Some(args.config.clone().unwrap_or_else(|| DEFAULT_CONFIG.into()));
     if args.otlp {
         config.otlp.open();
