@@ -202,7 +202,8 @@ fn fallbacks(routes: &Routes) -> impl Iterator<Item = (&HandlerName, &InterfaceN
 
 /// Adds the calls that these routes allow, each with its callee: another handler, the fallback or the queue of the edge,
 /// or a built-in service. A caller that selects its callees by name can call every provider of an interface that it imports.
-/// HTTP requests always name their callee. Of the handlers, only `callers` get permissions.
+/// So can the ingress, which names the handler of a guard. HTTP requests always name their callee. Of the handlers, only
+/// `callers` get permissions.
 fn add_permissions(routes: &Routes, callers: &HashSet<&HandlerName>, permissions: &mut Permissions) {
     let queue = HandlerName::queue();
     let providers: HashMap<&str, &[HandlerName]> = routes
@@ -236,7 +237,7 @@ fn add_permissions(routes: &Routes, callers: &HashSet<&HandlerName>, permissions
         .filter(|one| callers.contains(&one.caller))
     {
         let caller = &permission.caller;
-        let selects_callees = selects_callees(&permission.functions);
+        let selects_callees = *caller == HandlerName::ingress() || selects_callees(&permission.functions);
         for function in &permission.functions {
             let interface = function.interface.as_str();
             let range = function.interface.semver_range();
@@ -268,7 +269,7 @@ fn add_permissions(routes: &Routes, callers: &HashSet<&HandlerName>, permissions
 mod tests {
     use std::net::SocketAddr;
 
-    use cleave_protocol::control::{HandlerRoute, Limits, Permission};
+    use cleave_protocol::control::{HandlerRoute, InterfaceRoute, Limits, Permission};
     use cleave_protocol::{FunctionPath, Grants, InterfaceName};
 
     use super::*;
@@ -346,6 +347,49 @@ mod tests {
         let callers = state.next_callers(&NodeName::home(), |_| false);
         let expected = HashSet::from([HandlerName::parse("cart").unwrap(), HandlerName::ingress()]);
         assert_eq!(callers[&pod], expected);
+    }
+
+    /// Returns a state in which the ingress of `pod@b` may call this function of these providers.
+    fn with_ingress_pod(function: &FunctionPath, providers: &[HandlerName]) -> AccessControl {
+        let routes = Routes {
+            interfaces: vec![InterfaceRoute {
+                interface: function.interface.clone(),
+                providers: providers.to_vec(),
+            }],
+            permissions: vec![Permission {
+                caller: HandlerName::ingress(),
+                functions: vec![function.clone()],
+            }],
+            reserved_callers: vec![(NodeName::parse("pod@b").unwrap(), HandlerName::ingress())],
+            ..Routes::default()
+        };
+        AccessControl {
+            current: Arc::new(routes),
+            ..AccessControl::default()
+        }
+    }
+
+    #[test]
+    fn pod_of_the_ingress_may_call_a_guard_that_is_not_the_first_provider() {
+        let guard = FunctionPath::new(InterfaceName::parse("shop:auth/guard").unwrap(), "check");
+        let providers = ["customers", "staff"].map(|name| HandlerName::parse(name).unwrap());
+        let state = with_ingress_pod(&guard, &providers);
+
+        let mut expected = Permissions::default();
+        for provider in &providers {
+            expected.allow(&HandlerName::ingress(), provider, &guard);
+        }
+        assert_eq!(state.permissions(&NodeName::home()), expected);
+    }
+
+    #[test]
+    fn pod_of_the_ingress_may_act_for_the_service_that_provides_a_public_interface() {
+        let function = FunctionPath::new(InterfaceName::parse("shop:rates/quotes").unwrap(), "get");
+        let service = HandlerName::parse("grpc:rates").unwrap();
+        let mut state = with_ingress_pod(&function, std::slice::from_ref(&service));
+
+        let callers = state.next_callers(&NodeName::home(), |_| false);
+        assert!(callers[&NodeName::parse("pod@b").unwrap()].contains(&service));
     }
 
     /// Home gives a handler its settings, so no other handler and no other node may act as that handler.
