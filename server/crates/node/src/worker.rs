@@ -200,8 +200,11 @@ impl Worker {
             handlers.retain(|handler| *handler != name);
             problems.push(error.message);
         }
+        // A service can provide a public interface, whose first call must not need home.
+        let is_ingress = routes.ingress_pods().any(|pod| *pod == local_node.node);
+        let ingress = is_ingress.then(HandlerName::ingress);
         let imports: Vec<(HandlerName, HandlerName)> = services_by_importer(&routes)
-            .filter(|(importer, _)| handlers.contains(importer))
+            .filter(|(importer, _)| handlers.contains(importer) || ingress.as_ref() == Some(*importer))
             .map(|(importer, service)| (importer.clone(), service.clone()))
             .collect();
         for (importer, service) in imports {
