@@ -9,6 +9,8 @@ mod home_link;
 mod ingress_pods;
 mod pod_ingress;
 #[cfg(test)]
+mod relay_tests;
+#[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
