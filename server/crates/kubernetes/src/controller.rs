@@ -8,12 +8,14 @@
 
 mod annotation;
 mod deployments;
-#[cfg(test)]
+#[cfg(any(test, feature = "test-util"))]
 mod fixtures;
 mod member;
 mod routes;
 mod routing;
 mod status;
+#[cfg(any(test, feature = "test-util"))]
+pub mod test_harness;
 #[cfg(test)]
 mod tests;
 

@@ -25,6 +25,8 @@ use cleave_protocol::{InvalidInput, invalid};
 
 pub use admissions::Admissions;
 pub use api_server::ApiServer;
+#[cfg(any(test, feature = "test-util"))]
+pub use controller::test_harness;
 pub use controller::{Controller, ControllerConfig, HomeNode, PodEnd};
 
 /// Returns a variable that the manifests give to every pod.

@@ -4,12 +4,13 @@ use cleave_placement::{DeployedHandler, Inventory};
 use cleave_protocol::control::Limits;
 use cleave_protocol::{Grants, HandlerName};
 
+#[cfg(test)]
 use crate::groups::{Group, Groups};
 use crate::names::{INGRESS_GROUP, deployment_name};
 use crate::objects::{Workload, Workloads};
 
 pub(super) fn name(text: &str) -> HandlerName {
-    HandlerName::parse(text).unwrap()
+    HandlerName::parse(text).expect("the caller names handlers validly")
 }
 
 /// Returns handlers whose components are called `NAME-VERSION`.
@@ -30,6 +31,7 @@ pub(super) fn inventory(handlers: &[&str], version: u32) -> Inventory {
 }
 
 /// Returns an ingress without handlers, and a group for each of these.
+#[cfg(test)]
 pub(super) fn groups(handlers: &[&str]) -> Groups {
     let group = |handler: &&str| Group {
         name: (*handler).to_owned(),
