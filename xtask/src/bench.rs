@@ -17,7 +17,7 @@ use crate::up::free_bytes;
 use crate::{command, needs, tracer_packages};
 
 /// Names of the benchmarks.
-const NAMES: [&str; 18] = [
+const NAMES: [&str; 19] = [
     CALIBRATION,
     CALLS,
     "cluster",
@@ -26,6 +26,7 @@ const NAMES: [&str; 18] = [
     "isolation",
     "ladder",
     "moves",
+    "pods",
     "predict",
     "public",
     QUEUE,
@@ -86,6 +87,8 @@ Names:
              compared with yamux and h2 (about three minutes)
   moves      Failed calls during a thousand placement changes of every kind under constant load
              (about three minutes; needs `cargo xtask build` first)
+  pods       Time from a change of the list of pods until 200 simulated pods of Kubernetes have the
+             new routes (needs no cluster)
   predict    Errors of `cleave predict` for five placements of the shop, and for its traces without
              Cleave's attributes; time and memory for 100,000 traces (about eight minutes; needs
              `cargo xtask build` first)

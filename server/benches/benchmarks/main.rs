@@ -12,6 +12,7 @@ mod compare;
 mod http;
 mod isolation;
 mod placement;
+mod pods;
 mod predict;
 mod process;
 mod public;
@@ -66,6 +67,7 @@ fn main() -> ExitCode {
         "isolation" => isolation::rows(),
         "ladder" => transports::rows(&executor),
         "moves" => placement::rows(),
+        "pods" => pods::rows(&executor),
         "predict" => predict::rows(words.get(1).map_or("", String::as_str)),
         "public" => public::rows(&executor),
         public::native::AXUM | public::native::TONIC => {
@@ -86,7 +88,7 @@ fn main() -> ExitCode {
         "wire" => wire::rows(&executor),
         other => {
             println!(
-                "benchmarks: unknown benchmark `{other}`; use one of calibration, calls, cluster, compare, http, isolation, ladder, moves, predict, public, queue, record, resilience, shop, sql, traces, ui, wire"
+                "benchmarks: unknown benchmark `{other}`; use one of calibration, calls, cluster, compare, http, isolation, ladder, moves, pods, predict, public, queue, record, resilience, shop, sql, traces, ui, wire"
             );
             return ExitCode::from(2);
         }
