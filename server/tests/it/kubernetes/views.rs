@@ -10,9 +10,8 @@ use super::shop::{HOME_POD, Pod, Shop, poll, require};
 pub(super) fn name_pods_and_machines(shop: &Shop<'_>) {
     let mut pods = shop.pods();
     pods.retain(|pod| pod.name != HOME_POD);
-    let mut machines = BTreeSet::from_iter(pods.iter().map(|pod| pod.machine.as_str()));
+    let machines = BTreeSet::from_iter(pods.iter().map(|pod| pod.machine.as_str()));
     assert!(machines.len() > 1, "the pods are not spread: {pods:#?}");
-    machines.insert("home");
 
     let table = shop.cleave("node ls --wide").ok().stdout;
     for pod in &pods {
@@ -24,8 +23,13 @@ pub(super) fn name_pods_and_machines(shop: &Shop<'_>) {
         .fetch(&endpoints::MAP.with("width", 1_200))
         .expect("there is a map");
     let machine_boxes = BTreeSet::from_iter(map.machines.iter().map(|machine| machine.name.as_str()));
-    assert_eq!(machine_boxes, machines);
     let checkout = shop.pods_of("checkout").remove(0);
+    // A machine with only pods of the ingress has no handlers, and so no box.
+    assert!(machine_boxes.is_subset(&machines), "{machine_boxes:?}");
+    assert!(
+        machine_boxes.contains(checkout.machine.as_str()),
+        "{machine_boxes:?}"
+    );
     let handler_box = map
         .handlers
         .iter()
