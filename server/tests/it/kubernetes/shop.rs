@@ -110,11 +110,17 @@ impl<'c> Shop<'c> {
 
     /// Creates the token for [`Self::cleave`] and [`Self::fetch`], with a command in home's pod.
     pub(super) fn log_in(&self) {
-        let mut command = self.cluster.folder.exec(HOME_POD, "cleave").expect("home runs");
-        command.args(["token", "create", "tests", "--role", "admin", "--json"]);
-
-        let created = finish(&mut command).ok().json();
+        let created = self
+            .cleave_in_home("token create tests --role admin --json")
+            .ok()
+            .json();
         self.token.get_or_init(|| text(&created["token"]).to_owned());
+    }
+
+    /// Runs `cleave` in home's pod, as `kubectl exec` does. Spaces separate the arguments.
+    pub(super) fn cleave_in_home(&self, line: &str) -> CommandOutput {
+        let mut command = self.cluster.folder.exec(HOME_POD, "cleave").expect("home runs");
+        finish(command.args(line.split(' ')))
     }
 
     /// Writes a file into the project, for the option `--filename` of kubectl.

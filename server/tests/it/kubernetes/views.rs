@@ -79,7 +79,7 @@ fn logs_name_the_pod(shop: &Shop<'_>, email: &Pod) {
 pub(super) fn compare(shop: &Shop<'_>) {
     let pods = shop.pods();
     let options = "--split catalog --rate 20 --duration 1s --json";
-    let output = shop.cleave(&format!("compare --target {PRODUCT_PAGE} {options}"));
+    let output = shop.cleave_in_home(&format!("compare --target {PRODUCT_PAGE} {options}"));
     // 4 says only that the machine was too busy for a measurement.
     assert!(matches!(output.code, Some(0 | 4)), "{output:?}");
 
