@@ -26,7 +26,7 @@ impl Report {
             for operation in &mut side.operations {
                 let is_all_requests = operation.duration_ns == side.latency_ns;
                 let found = median(&self.comparisons, &side.name, Some(&operation.name))
-                    .or(of_requests.filter(|_| is_all_requests));
+                    .or_else(|| of_requests.filter(|_| is_all_requests));
                 // An operation of one step is its request.
                 if operation.latency_ns == operation.duration_ns {
                     set(&mut operation.latency_ns, found);
