@@ -29,7 +29,7 @@ use super::call_connection::{ConnectionLost, Receiver};
 use super::frame_io::{FrameIoError, INLINE_BYTES_MAX, encode_call_head};
 use super::open_call::{OpenCall, Upload};
 use super::peer::{DialTarget, Peer};
-use super::peer_connection::PeerConnection;
+use super::peer_connection::{PeerConnection, drain_refusal, for_caller};
 use super::side_connection::{SideConnection, SideConnectionKey};
 
 /// A client for one incarnation of a peer.
@@ -163,10 +163,10 @@ impl PeerClient {
         let mut attempts = 1;
         loop {
             match self.attempt(call, start).await {
-                Ok(outcome) => return outcome,
+                Ok(outcome) => return outcome.map_err(|error| for_caller(error, &self.peer.node)),
                 // The side connection closed before the call was sent.
                 Err(_) if attempts < ATTEMPTS_MAX => attempts += 1,
-                Err(error) => return Err(error),
+                Err(error) => return Err(for_caller(error, &self.peer.node)),
             }
         }
     }
@@ -218,11 +218,7 @@ impl PeerClient {
             // Counted before the check: a draining peer either waits for this call, or this call sees that it drains.
             let in_flight = peer_connection.outgoing_calls.enter();
             if peer_connection.is_peer_draining() {
-                let node = &self.peer.node;
-                return Err(CallError::new(
-                    ErrorCode::NotFound,
-                    format!("node `{node}` accepts no new calls"),
-                ));
+                return Err(drain_refusal(&self.peer.node));
             }
             if peer_connection.is_retired() {
                 continue;

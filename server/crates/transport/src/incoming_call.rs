@@ -28,7 +28,7 @@ use super::call_connection::{CallConnection, Receiver, Sender};
 use super::driver;
 use super::frame_io::{FrameIoError, read_body, read_exact, read_head};
 use super::in_flight::InFlightGuard;
-use super::peer_connection::PeerConnection;
+use super::peer_connection::{PeerConnection, drain_refusal};
 use super::permissions::DenialReason;
 
 /// Timeout for the head of a call. It has at most 57 bytes and is sent as soon as the stream is opened.
@@ -235,7 +235,7 @@ impl IncomingCall {
         permit: &mut Option<OwnedSemaphorePermit>,
     ) -> Result<Result<Call, CallError>, FrameIoError> {
         if self.quic.is_draining() {
-            return Ok(Err(self.not_found_error("accepts no new calls")));
+            return Ok(Err(drain_refusal(&self.quic.node)));
         }
         let caller = match self.authorize((head.caller, head.function)).await {
             Ok(caller) => caller,
@@ -333,11 +333,8 @@ impl IncomingCall {
     }
 
     fn not_served_error(&self) -> CallError {
-        self.not_found_error("no longer serves this function")
-    }
-
-    fn not_found_error(&self, reason: &str) -> CallError {
-        CallError::new(ErrorCode::NotFound, format!("node `{}` {reason}", self.quic.node))
+        let message = format!("node `{}` no longer serves this function", self.quic.node);
+        CallError::new(ErrorCode::NotFound, message)
     }
 }
 

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use cleave_protocol::frame::{FrameError, Hello, TABLE_ENTRIES_MAX, TableFrame};
-use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, TypeHash, http_call};
+use cleave_protocol::{CallError, ErrorCode, FunctionPath, HandlerName, NodeName, TypeHash, http_call};
 use parking_lot::Mutex;
 use quinn::{Connection, VarInt};
 use rustc_hash::FxHashMap;
@@ -117,6 +117,21 @@ struct AnnouncedCallers {
     names: Vec<HandlerName>,
 }
 
+/// Returns the answer of a draining node to a new call. Between nodes it is `NotFound`, because only the code can tell
+/// that nothing ran. Callers get it through [`for_caller`].
+pub(super) fn drain_refusal(node: &NodeName) -> CallError {
+    CallError::new(ErrorCode::NotFound, format!("node `{node}` accepts no new calls"))
+}
+
+/// Turns a [`drain_refusal`] into `Unreachable`, because a handler could take `NotFound` for a missing object. It counts
+/// as unsent, so the router may try another replica.
+pub(super) fn for_caller(error: CallError, node: &NodeName) -> CallError {
+    if error.code == ErrorCode::NotFound && error.message == drain_refusal(node).message {
+        return CallError::new(ErrorCode::Unreachable, error.message).unsent();
+    }
+    error
+}
+
 impl PeerConnection {
     pub(super) fn new(
         connection: Connection,
@@ -212,8 +227,7 @@ impl PeerConnection {
             quinn::ConnectionError::ApplicationClosed(close)
                 if close.error_code.into_inner() == CloseReason::Drained as u64 =>
             {
-                let node = &self.peer.node;
-                CallError::new(ErrorCode::NotFound, format!("node `{node}` accepts no new calls"))
+                drain_refusal(&self.peer.node)
             }
             error => self.unreachable_error(error),
         }

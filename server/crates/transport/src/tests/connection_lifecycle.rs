@@ -258,10 +258,10 @@ async fn drain_rejects_new_and_finishes_running_calls() {
         .spawn("drain", async move { quic.drain(WATCHDOG).await });
     let is_draining = || web.quic.connections().iter().any(|peer| peer.is_peer_draining());
     eventually(async || is_draining()).await;
-    assert_eq!(
-        error_code(with_watchdog(client.dispatch(call("echo", "new"))).await),
-        ErrorCode::NotFound
-    );
+    let refusal = with_watchdog(client.dispatch(call("echo", "new")))
+        .await
+        .unwrap_err();
+    assert_eq!((refusal.code, refusal.unsent), (ErrorCode::Unreachable, true));
     assert!(!drain.is_finished());
     assert_eq!(cart.handler.received_calls().len(), 1);
     cart.handler.release_waits.add_permits(1);

@@ -183,7 +183,7 @@ async fn drain_finishes_calls_but_crash_fails_them() {
             eventually(async || peer_connection(&web).is_peer_draining()).await;
             assert_eq!(
                 error_code(client.dispatch(call("echo", "")).await),
-                ErrorCode::NotFound
+                ErrorCode::Unreachable
             );
             cart.handler.release_waits.add_permits(1);
             long.await
