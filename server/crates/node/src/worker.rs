@@ -24,7 +24,7 @@ use cleave_router::Router;
 use cleave_router::edges::Edges;
 use cleave_runtime::Runtime;
 use cleave_runtime::local_dispatch::LocalDispatch;
-use cleave_transport::{self as transport, Identity, PeerTransport};
+use cleave_transport::{self as transport, ControlMessage, Identity, PeerTransport};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::task::block_in_place;
@@ -154,7 +154,8 @@ impl Worker {
         self.routes.subscribe()
     }
 
-    /// Sets the address for reports. Without one, they are dropped, and calls to home fail at once.
+    /// Sets the address for reports. Without one, spans and log lines wait, other reports are dropped, and calls to home
+    /// fail at once.
     pub fn set_home(&self, address: Option<SocketAddr>) {
         let before = std::mem::replace(&mut *self.home.lock(), address);
         if before.is_some() != address.is_some() {
@@ -257,9 +258,9 @@ impl Worker {
                 () = metrics_timer.due(cleave_runtime::next_cold_start()) => self.send_metrics().await,
                 () = release_timer.due(&self.local_node.runtime) => self.send_owned_instances().await,
                 batches = finished.due_batches() => {
-                    for batch in batches {
-                        self.send(batch).await;
-                    }
+                    // What is on its way when home closes would be lost, so it waits for the next home process.
+                    let unsent = if self.is_home_draining() { batches } else { self.send_batches(batches).await };
+                    finished.put_back(unsent);
                 }
             }
         }
@@ -269,11 +270,8 @@ impl Worker {
         }
         loop {
             let batches = finished.next_batches();
-            if batches.is_empty() {
+            if batches.is_empty() || !self.send_batches(batches).await.is_empty() {
                 break;
-            }
-            for batch in batches {
-                self.send(batch).await;
             }
         }
         self.send_metrics().await;
@@ -365,6 +363,33 @@ impl Worker {
             }),
         };
         self.send(Control::Metrics(Box::new(metrics))).await;
+    }
+
+    fn is_home_draining(&self) -> bool {
+        let home = *self.home.lock();
+        home.is_some_and(|home| self.local_node.quic.is_draining_at(&NodeName::home(), home))
+    }
+
+    /// Sends batches until one fails. Returns that one and the rest.
+    async fn send_batches(&self, mut batches: Vec<Control>) -> Vec<Control> {
+        let Some(home) = *self.home.lock() else {
+            return batches;
+        };
+        let (quic, node) = (&self.local_node.quic, NodeName::home());
+        while let Some(encoded) = batches.first().map(ControlMessage::new) {
+            match encoded {
+                Ok(message) => {
+                    if let Err(error) = quic.send_message(&node, home, &message).await {
+                        tracing::debug!("spans and log lines wait: {error}");
+                        break;
+                    }
+                }
+                // It would fail each time, and hold up all others.
+                Err(error) => tracing::warn!("a batch of spans or log lines is dropped: {error}"),
+            }
+            batches.remove(0);
+        }
+        batches
     }
 
     async fn send(&self, message: Control) {

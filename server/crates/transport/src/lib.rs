@@ -403,6 +403,13 @@ impl PeerTransport {
         }
     }
 
+    /// Returns true if the node at this address has announced its drain, and is still connected.
+    pub fn is_draining_at(&self, node: &NodeName, address: SocketAddr) -> bool {
+        let peer = self.peer(node);
+        let connection = peer.connections().control_connection(address);
+        connection.is_some_and(|connection| connection.is_peer_draining())
+    }
+
     /// Reports that a node's process ended. Closes its connections, and calls in flight on them fail with
     /// `Unreachable`.
     pub fn peer_down(&self, node: &NodeName, incarnation: u64) {

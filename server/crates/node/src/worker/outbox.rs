@@ -1,6 +1,7 @@
 //! `Outbox`: the spans and log lines of a child that wait to be sent to home.
 //!
-//! They leave in batches, because each message wakes both nodes. An empty outbox has no timer.
+//! They leave in batches, because each message wakes both nodes. An empty outbox has no timer. While home takes none,
+//! the rest stays in the channels of the recorder, which drops and counts what exceeds them.
 
 use std::time::Duration;
 
@@ -23,6 +24,8 @@ const FLUSH_DELAY: Duration = Duration::from_millis(100);
 pub(super) struct Outbox {
     spans: Waiting<Box<Span>>,
     log_lines: Waiting<LogRecord>,
+    /// Batches that could not be sent. They leave before all others.
+    unsent: Vec<Control>,
     /// Time of the next batches. `None` if there was nothing to send at the last time.
     due: Option<Instant>,
 }
@@ -32,6 +35,7 @@ impl Outbox {
         Self {
             spans: Waiting::new(spans),
             log_lines: Waiting::new(log_lines),
+            unsent: Vec::new(),
             due: None,
         }
     }
@@ -53,8 +57,20 @@ impl Outbox {
         batches
     }
 
+    /// Takes back those of the last batches that could not be sent. They are due again after a pause.
+    pub(super) fn put_back(&mut self, unsent: Vec<Control>) {
+        if !unsent.is_empty() {
+            self.unsent = unsent;
+            self.due = Some(Instant::now() + FLUSH_DELAY);
+        }
+    }
+
     /// Returns a message with spans and one with log lines, as far as there are any.
     pub(super) fn next_batches(&mut self) -> Vec<Control> {
+        if !self.unsent.is_empty() {
+            return std::mem::take(&mut self.unsent);
+        }
+
         let spans: Vec<Span> = self
             .spans
             .take(|span| text_bytes(span))
@@ -167,6 +183,38 @@ mod tests {
         assert_eq!(next(0).await, Some((0, 1)));
         assert_eq!(next(0).await, None);
         assert_eq!(next(1).await, Some((1, 1)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unsent_batch_leaves_again_after_a_pause_and_before_later_spans() {
+        let (recorder, spans) = Recorder::channel(NodeName::home(), Clock::system());
+        let mut outbox = Outbox::new(spans, recorder.log_lines());
+        let (trace, handler) = (unsampled_context(), HandlerName::ingress());
+        let record = |name: &str| {
+            let name = Arc::from(name);
+            drop(OpenSpan::begin_always(
+                &recorder,
+                &trace,
+                SpanKind::Server,
+                &handler,
+                &name,
+            ));
+        };
+
+        record("first");
+        let first = outbox.due_batches().await;
+        record("later");
+        for _ in 0..3 {
+            let began = Instant::now();
+            outbox.put_back(first.clone());
+            assert_eq!(outbox.due_batches().await, first);
+            assert!(began.elapsed() >= FLUSH_DELAY);
+        }
+
+        let later = outbox.due_batches().await;
+        assert_eq!(later.len(), 1);
+        assert_ne!(later, first);
+        assert!(outbox.next_batches().is_empty());
     }
 
     #[test]
