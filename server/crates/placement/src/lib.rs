@@ -305,15 +305,9 @@ impl PlacementController {
             Ok(())
         });
 
-        let is_on_home = |refusal: &PlanError| match refusal {
-            PlanError::ReplicaNotAlone { node, .. } => *node == NodeName::home(),
-            _ => false,
-        };
         scaled.map_err(|error| match &error {
-            Error::Rejected { refusals } if self.is_on_kubernetes() && refusals.iter().any(is_on_home) => {
-                Error::OnKubernetes(format!(
-                    "{error}; for more pods of the ingress, use `kubectl scale`"
-                ))
+            Error::Rejected { refusals } if self.is_on_kubernetes() => {
+                request::refuse_scaling_in_ingress(refusals, replicas).unwrap_or(error)
             }
             _ => error,
         })

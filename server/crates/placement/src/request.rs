@@ -143,6 +143,24 @@ impl PlacementController {
     }
 }
 
+/// Returns the refusal for Kubernetes, if a handler is in no group. The plan has it on home, but it runs in the ingress.
+pub(crate) fn refuse_scaling_in_ingress(
+    refusals: &[plan::PlanError],
+    replicas: &BTreeMap<HandlerName, u32>,
+) -> Option<Error> {
+    let advice = |refusal: &plan::PlanError| match refusal {
+        plan::PlanError::ReplicaNotAlone { name, node } if *node == NodeName::home() => {
+            let wanted = replicas.get(name)?;
+            Some(format!(
+                "`{name}` runs in the pods of the Deployment `cleave-ingress`; run `kubectl scale deployment \
+                 cleave-ingress --replicas {wanted}`, or place it `apart` or in a group of its own"
+            ))
+        }
+        _ => None,
+    };
+    refusals.iter().find_map(advice).map(Error::OnKubernetes)
+}
+
 #[cfg(test)]
 mod tests {
     use cleave_protocol::api::placement::Mode;
@@ -189,6 +207,24 @@ mod tests {
         let accepted = controller.scale(&BTreeMap::from([(cart(), 1)])).unwrap();
         let scaled = input.next_request().unwrap().scaled;
         assert_eq!(scaled, BTreeMap::from([(cart(), accepted.generation)]));
+    }
+
+    #[test]
+    fn scaling_a_handler_of_the_ingress_names_its_deployment() {
+        let (controller, _input) = apart_on_kubernetes();
+        controller.start_with(Placement {
+            mode: Mode::Together,
+            ..Placement::default()
+        });
+        let refusal = controller
+            .scale(&BTreeMap::from([(cart(), 3)]))
+            .unwrap_err()
+            .to_string();
+        assert!(
+            refusal.contains("`kubectl scale deployment cleave-ingress --replicas 3`"),
+            "{refusal}"
+        );
+        assert!(!refusal.contains("home"), "{refusal}");
     }
 
     #[test]
