@@ -263,13 +263,18 @@ impl Member {
         let (Some(route), Some(pod), Some(process)) = (self.route(), self.candidate(), &self.process) else {
             return;
         };
-        let state = match pod.standing {
-            Standing::Leaving | Standing::Released => NodeState::Draining,
-            _ if process.is_silent() => NodeState::Down,
-            _ if is_serving || self.pod.is_ready => NodeState::Ready,
-            _ => NodeState::Starting,
-        };
+        let state = node_state(pod.standing, is_serving || self.pod.is_ready);
         home.update_pod(&route, state, process.status.process);
+    }
+}
+
+fn node_state(standing: Standing, is_ready: bool) -> NodeState {
+    match standing {
+        Standing::Leaving | Standing::Released => NodeState::Draining,
+        // Kubernetes sees the end of a container before its silence is long enough.
+        Standing::Doubtful => NodeState::Down,
+        Standing::Up if is_ready => NodeState::Ready,
+        Standing::Up => NodeState::Starting,
     }
 }
 
@@ -343,5 +348,17 @@ async fn keep_sending(
         if changed.is_err() {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn process_that_is_no_longer_ready_is_down_and_does_not_start_again() {
+        assert_eq!(node_state(Standing::Up, false), NodeState::Starting);
+        assert_eq!(node_state(Standing::Up, true), NodeState::Ready);
+        assert_eq!(node_state(Standing::Doubtful, false), NodeState::Down);
     }
 }

@@ -16,7 +16,7 @@ use super::replies::FailedHandlers;
 use super::{ChildState, NodeRegistry};
 use crate::local_node::served_by;
 
-const SILENT: &str = "the pod does not report to the home node";
+const SILENT: &str = "the pod is no longer ready, or does not report to the home node";
 
 /// A pod in the registry.
 pub(super) struct PodState {
