@@ -3,7 +3,9 @@
 //! A past moment comes only from the history, because today's handlers say nothing about it. The history has no imports,
 //! and it releases the edges of a deleted handler.
 
-use std::collections::BTreeMap;
+mod replica_boxes;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::history::History;
@@ -84,8 +86,30 @@ fn place_on(node: NodeName) -> HandlerPlace {
     }
 }
 
-/// Returns the node of each handler: that of the placement, or else the one that serves the handler.
+/// Returns the box of each handler: its node, or a name for all replicas of that node.
 fn current_nodes(handlers: &[Handler], status: &PlacementStatus) -> BTreeMap<HandlerName, NodeName> {
+    let mut nodes = first_nodes(handlers, status);
+    let mut replicas: BTreeMap<NodeName, BTreeSet<NodeName>> = BTreeMap::new();
+    for (name, first) in &nodes {
+        let all = status
+            .handlers
+            .get(name)
+            .into_iter()
+            .flat_map(|place| &place.nodes);
+        replicas.entry(first.clone()).or_default().extend(all.cloned());
+    }
+
+    let boxes = replica_boxes::name_boxes(&replicas);
+    for node in nodes.values_mut() {
+        if let Some(name) = boxes.get(&*node) {
+            node.clone_from(name);
+        }
+    }
+    nodes
+}
+
+/// Returns the first node of each handler: that of the placement, or else the one that serves the handler.
+fn first_nodes(handlers: &[Handler], status: &PlacementStatus) -> BTreeMap<HandlerName, NodeName> {
     let node_of = |handler: &Handler| {
         let placed = status.handlers.get(&handler.name).and_then(|place| {
             let kept = place.is_stopped().then(|| place.desired_node.clone());
@@ -165,6 +189,21 @@ mod tests {
 
         let recorded = placement_to_record(&harness.context);
         assert_eq!(recorded.handlers[&name("till")].node, Some(NodeName::home()));
+    }
+
+    #[tokio::test]
+    async fn handler_with_replicas_is_not_drawn_in_one_of_them() {
+        let harness = Harness::open().await;
+        let pods = ["till-x@a", "till-y@b"].map(|pod| NodeName::parse(pod).unwrap());
+        let place = HandlerPlace {
+            nodes: pods.to_vec(),
+            ..place_on(pods[0].clone())
+        };
+        let mut status = harness.context.placement.status();
+        status.handlers = [(name("till"), place)].into();
+
+        let nodes = current_nodes(&harness.context.home.handlers(), &status);
+        assert_eq!(nodes[&name("till")].as_str(), "replicas-of-till@a-and-b");
     }
 
     #[test]

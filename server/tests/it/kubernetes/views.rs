@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cleave_protocol::api::endpoints;
+use cleave_protocol::api::map::MapLayout;
 
 use super::customers::PRODUCT_PAGE;
 use super::shop::{HOME_POD, Pod, Shop, poll, require};
@@ -24,8 +25,9 @@ pub(super) fn name_pods_and_machines(shop: &Shop<'_>) {
         .expect("there is a map");
     let machine_boxes = BTreeSet::from_iter(map.machines.iter().map(|machine| machine.name.as_str()));
     let checkout = shop.pods_of("checkout").remove(0);
-    // A machine with only pods of the ingress has no handlers, and so no box.
-    assert!(machine_boxes.is_subset(&machines), "{machine_boxes:?}");
+    // A machine with only pods of the ingress has no handlers, and so no box. Replicas have one for all their machines.
+    let drawn = BTreeSet::from_iter(machine_boxes.iter().flat_map(|name| name.split("-and-")));
+    assert!(drawn.is_subset(&machines), "{machine_boxes:?}");
     assert!(
         machine_boxes.contains(checkout.machine.as_str()),
         "{machine_boxes:?}"
@@ -39,8 +41,25 @@ pub(super) fn name_pods_and_machines(shop: &Shop<'_>) {
         Some(checkout.node())
     );
 
-    traces_name_every_replica(shop, &shop.pods_of("catalog"));
+    let replicas = shop.pods_of("catalog");
+    map_names_every_machine(&map, &replicas);
+    traces_name_every_replica(shop, &replicas);
     logs_name_the_pod(shop, &shop.pods_of("email").remove(0));
+}
+
+fn map_names_every_machine(map: &MapLayout, replicas: &[Pod]) {
+    let found = map
+        .handlers
+        .iter()
+        .find(|handler| handler.name.as_str() == "catalog");
+    let node = found.expect("the catalog has a box").node.as_str();
+    let (group, machines) = node.split_once('@').expect("the box names machines");
+
+    assert!(group.starts_with("replicas-of-cleave-catalog"), "{node}");
+    assert_eq!(
+        BTreeSet::from_iter(machines.split("-and-")),
+        BTreeSet::from_iter(replicas.iter().map(|pod| pod.machine.as_str()))
+    );
 }
 
 /// This also shows that the replicas of `kubectl scale` get calls.
