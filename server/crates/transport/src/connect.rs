@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cleave_protocol::frame::PEER_ALPN;
@@ -111,8 +112,9 @@ impl PeerTransport {
 
     /// Returns the reason for a peer that does not answer. Between machines, that is often a firewall.
     fn no_answer(&self, peer: &Peer, address: SocketAddr) -> ConnectError {
+        let is_on_kubernetes = self.is_on_kubernetes.load(Ordering::Relaxed);
         // Home reports agents that do not answer as lost machines.
-        if self.quic_config.is_local(address.ip()) || peer.node.is_agent() {
+        if self.quic_config.is_local(address.ip()) || peer.node.is_agent() || is_on_kubernetes {
             return ConnectError::NoAnswer(address);
         }
         ConnectError::NoAnswerFromMachine(address)
@@ -120,9 +122,15 @@ impl PeerTransport {
 }
 
 fn unreachable(peer: &Peer, reason: &ConnectError) -> CallError {
-    let node = &peer.node;
-    CallError::new(
-        ErrorCode::Unreachable,
-        format!("cannot reach node `{node}`: {reason}"),
-    )
+    CallError::new(ErrorCode::Unreachable, format!("{}{reason}", prefix(peer)))
+}
+
+/// Returns why [`PeerTransport::connect`] has failed, for an error that names the peer itself.
+pub(super) fn reason(peer: &Peer, error: &CallError) -> String {
+    let reason = error.message.strip_prefix(&prefix(peer));
+    reason.unwrap_or(&error.message).to_owned()
+}
+
+fn prefix(peer: &Peer) -> String {
+    format!("cannot reach node `{}`: ", peer.node)
 }

@@ -138,6 +138,8 @@ async fn removed_machine_loses_its_connections() {
     eventually(async || cart.quic.connections().is_empty()).await;
     let refused = with_watchdog(cart.quic.send(&home.name, address, ready())).await;
     assert!(matches!(refused, Err(Error::Unreachable { .. })), "{refused:?}");
+    let text = refused.unwrap_err().to_string();
+    assert_eq!(text.matches("cannot reach node").count(), 1, "{text}");
     eventually(async || home.quic.rejection_counters().unauthenticated == 1).await;
 }
 
