@@ -20,6 +20,12 @@ pub(super) fn name_pods_and_machines(shop: &Shop<'_>) {
         assert!(table.lines().any(names_both), "{pod:?} in:\n{table}");
     }
 
+    for line in ["doctor", "machine ls"] {
+        let refused = shop.cleave(line);
+        assert_ne!(refused.code, Some(0), "{refused:?}");
+        assert!(refused.stderr.contains("`kubectl get nodes`"), "{refused:?}");
+    }
+
     let map = shop
         .fetch(&endpoints::MAP.with("width", 1_200))
         .expect("there is a map");

@@ -16,9 +16,12 @@ use crate::MachineApi;
 /// Maximum length of the note for a token, in bytes.
 const NAME_BYTES_MAX: usize = 100;
 
-pub(super) async fn list(app: AppState) -> Json<Page<Machine>> {
+pub(super) async fn list(app: AppState) -> JsonResult<Page<Machine>> {
+    refuse_on_kubernetes(&app)?;
     let machines = app.machines.as_ref();
-    single_page(machines.map_or_else(Vec::new, |machines| machines.list()))
+    Ok(single_page(
+        machines.map_or_else(Vec::new, |machines| machines.list()),
+    ))
 }
 
 pub(super) async fn set_draining(
@@ -98,12 +101,19 @@ pub(super) async fn revoke_token(
     }
 }
 
+/// An empty list would say that this node can be given a cluster.
+pub(super) fn refuse_on_kubernetes(app: &AppState) -> Result<(), ApiError> {
+    if app.placement.is_on_kubernetes() {
+        let detail =
+            "Kubernetes manages the machines of this node; see `kubectl get nodes` and `kubectl drain`";
+        return Err(ApiError::no_cluster(detail));
+    }
+    Ok(())
+}
+
 fn cluster(app: &AppState) -> Result<&dyn MachineApi, ApiError> {
-    let detail = if app.placement.is_on_kubernetes() {
-        "Kubernetes manages the machines of this node; see `kubectl get nodes` and `kubectl drain`"
-    } else {
-        "this node has no cluster; start it with `cleave up --listen IP:7443`"
-    };
+    refuse_on_kubernetes(app)?;
+    let detail = "this node has no cluster; start it with `cleave up --listen IP:7443`";
     app.machines
         .as_deref()
         .ok_or_else(|| ApiError::no_cluster(detail))
