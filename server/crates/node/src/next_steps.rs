@@ -34,6 +34,8 @@ pub struct NextSteps<'a> {
     pub ingress_url: &'a str,
     /// Path at which the ingress serves the component. `None` if it is private, or serves only some hosts.
     pub path: Option<&'a str>,
+    /// True if the configuration is a part of an image.
+    pub is_on_kubernetes: bool,
 }
 
 impl NextSteps<'_> {
@@ -44,8 +46,8 @@ impl NextSteps<'_> {
         let grants = suggested_grants(self.artifact, self.section, self.grants);
         steps.extend(grants.map(|lines| {
             let text = format!(
-                "its imports may need these grants; add those that it uses to {}, and deploy it again",
-                self.config.describe_file()
+                "its imports may need these grants; add those that it uses to {}",
+                self.file_and("deploy it again")
             );
             step(NextStepKind::Configure, &text, lines)
         }));
@@ -110,13 +112,21 @@ impl NextSteps<'_> {
         steps
     }
 
+    /// Names the file to edit, and the action that applies the edit.
+    fn file_and(self, action: &str) -> String {
+        if self.is_on_kubernetes {
+            return "the cleave.toml of your project, and ship a new image".to_owned();
+        }
+        format!("{}, and {action}", self.config.describe_file())
+    }
+
     /// Says how a handler without a route gets `/`. Many applications expect their style sheets and scripts there.
     fn root_remark(self) -> Option<String> {
         self.path?.starts_with("/~").then(|| {
             format!(
-                " (if its pages load files from `/`, add `root = \"{}\"` under `[ingress]` to {}, and restart Cleave)",
+                " (if its pages load files from `/`, add `root = \"{}\"` under `[ingress]` to {})",
                 self.name,
-                self.config.describe_file()
+                self.file_and("restart Cleave")
             )
         })
     }
@@ -133,8 +143,8 @@ impl NextSteps<'_> {
             None => step(
                 NextStepKind::Configure,
                 &format!(
-                    "to send it messages, add a queue to {}, and restart Cleave",
-                    self.config.describe_file()
+                    "to send it messages, add a queue to {}",
+                    self.file_and("restart Cleave")
                 ),
                 format!("[queue.{name}]\nhandler = \"{name}\""),
             ),

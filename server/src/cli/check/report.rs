@@ -206,6 +206,7 @@ impl<'a> Report<'a> {
             config: self.config,
             path: path.as_deref(),
             ingress_url: &format!("http://{}", SocketAddr::new(ip, listen.port())),
+            is_on_kubernetes: false,
         };
         steps.list()
     }

@@ -87,6 +87,13 @@ impl Home {
         // Only a public UI has users on other machines.
         let local = format!("http://{}", self.addresses.ingress);
         let public = self.addresses.public_ingress.as_ref();
+        let service = self
+            .pods
+            .as_ref()
+            .map(|_| format!("http://{}", cleave_kubernetes::names::SERVICE));
+        let public = service
+            .as_ref()
+            .or_else(|| public.filter(|_| self.addresses.is_ui_public));
         let path = self.ingress_routes.path_to(&handler.name);
         let steps = NextSteps {
             name: &handler.name,
@@ -98,7 +105,8 @@ impl Home {
             grants: &version.section.terms.grants,
             config: &self.config,
             path: path.as_deref(),
-            ingress_url: public.filter(|_| self.addresses.is_ui_public).unwrap_or(&local),
+            ingress_url: public.unwrap_or(&local),
+            is_on_kubernetes: self.pods.is_some(),
         };
         handler.next_steps = steps.list();
         handler
