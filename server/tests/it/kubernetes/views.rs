@@ -26,6 +26,12 @@ pub(super) fn name_pods_and_machines(shop: &Shop<'_>) {
         assert!(refused.stderr.contains("`kubectl get nodes`"), "{refused:?}");
     }
 
+    let frontend = shop
+        .fetch(&endpoints::HANDLER.at("frontend"))
+        .expect("home answers");
+    let steps = format!("{:?}", frontend.handler.next_steps);
+    assert!(steps.contains("http://cleave/"), "{steps}");
+
     let map = shop
         .fetch(&endpoints::MAP.with("width", 1_200))
         .expect("there is a map");
