@@ -16,6 +16,7 @@ mod initial_scan;
 mod inventory;
 mod lessons;
 mod listeners;
+mod pod_baselines;
 mod pod_ingress;
 mod project;
 mod removal;
@@ -54,6 +55,7 @@ pub(crate) use self::given_copies::{GIVEN_FILES, LINKED_PARTS};
 pub(crate) use self::inventory::ROOT_HANDLER;
 pub(crate) use self::lessons::{LEASED_LABS, record_leased_labs};
 use self::listeners::start_access;
+use self::pod_baselines::PodBaselines;
 use super::databases::Databases;
 use super::handlers::public::PublicInterfaces;
 use super::handlers::{Handlers, SectionReader};
@@ -311,12 +313,13 @@ impl Home {
         let home = Arc::clone(self);
         self.background_tasks.spawn("control", async move {
             let ended = home.background_tasks.token();
+            let mut baselines = PodBaselines::default();
             while let Some(Some((node, message))) = ended.run_until_cancelled(inbox.recv()).await {
-                home.handle_control(&node, message);
+                home.handle_control(&node, message, &mut baselines);
             }
             inbox.close();
             while let Some((node, message)) = inbox.recv().await {
-                home.handle_control(&node, message);
+                home.handle_control(&node, message, &mut baselines);
             }
         });
         let sampling = Arc::clone(&self.nodes).sample_usage();
@@ -326,7 +329,7 @@ impl Home {
             .spawn("usage", ended.run_until_cancelled_owned(sampling));
     }
 
-    fn handle_control(&self, node: &NodeName, mut message: Control) {
+    fn handle_control(&self, node: &NodeName, mut message: Control, baselines: &mut PodBaselines) {
         if let Some(machines) = &self.machines {
             machines.correct_clock(node, &mut message);
         }
@@ -341,7 +344,10 @@ impl Home {
             Control::Logs(lines) => lines
                 .into_iter()
                 .for_each(|line| self.stores.recorder.record_log(line)),
-            Control::Metrics(metrics) => {
+            Control::Metrics(mut metrics) => {
+                if self.pods.is_some() {
+                    baselines.subtract(node, &mut metrics);
+                }
                 let incarnation = metrics.incarnation;
                 self.edges.merge(node, incarnation, metrics.edges.clone());
                 let decisions = metrics.policies.0.edges.clone();
@@ -362,6 +368,7 @@ impl Home {
             }
             Control::PodStatus(status) => {
                 if let Some(pods) = &self.pods {
+                    baselines.note_status(node, &status.report);
                     pods.report(node, *status);
                 }
             }
