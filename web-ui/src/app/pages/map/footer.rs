@@ -47,7 +47,9 @@ pub fn events(view: MapState) -> AnyView {
             let placed = history::placement_changes(history)
                 .map(|placed| (placed.unix_ms, format!("placement: {}", placed.placement), false));
             let mut all: Vec<_> = nodes.chain(placed).filter(|(at, ..)| *at <= until).collect();
-            all.sort_by_key(|(at, ..)| std::cmp::Reverse(*at));
+            // Of the events of one millisecond, the last one comes first too.
+            all.sort_by_key(|(at, ..)| *at);
+            all.reverse();
             all.truncate(EVENTS_MAX);
             all
         })
