@@ -1,7 +1,7 @@
 //! `TracedLoops`: the N+1 patterns in traces, and what one call for all items would save. Pure.
 //!
-//! The traces do not say how much of a call's work is for its item. So a saving is a range: from the round trips of the
-//! repeated calls to their whole time. A batch may have to copy the same values.
+//! The traces do not say how much of a call's work is for its item. So a saving is a range: from the transport of all
+//! calls but the slowest to their whole time. A batch may have to copy the same values.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

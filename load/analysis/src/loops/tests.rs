@@ -34,6 +34,18 @@ fn copying_the_values_is_no_sure_saving() {
 }
 
 #[test]
+fn slowest_call_stands_for_the_batch() {
+    let mut rows = calls(6, 5_000_000);
+    rows[0].span.duration_ns = 4_000_000;
+
+    let found = &loops_of(vec![rows])[0];
+    assert_eq!(
+        (found.call_ns, found.saving_ns),
+        (9_000_000, Some((500_000, 5_000_000)))
+    );
+}
+
+#[test]
 fn concurrent_calls_save_only_the_time_that_they_add() {
     let saving_ns = |gap_ns| loops_of(vec![calls(11, gap_ns)])[0].saving_ns;
 

@@ -20,7 +20,8 @@ const COLUMNS: [(&str, &str); 6] = [
     ("#time per call", "The time of these repetitions together."),
     (
         "#batching saves",
-        "Calculated: from the round trips of the repetitions, if the work for each item stays, to their whole time.",
+        "Calculated for all repetitions but the slowest, which stands for the batch. At least their transport, which is \
+         only a part of a call's overhead: a batch may still copy each item and work on it. At most their whole time.",
     ),
     (
         "#traces",
@@ -104,10 +105,22 @@ fn calls(callee: &HandlerName, function: Option<&str>) -> String {
 
 /// Lists the loops of a placement.
 pub(super) fn section(placement: &PlacementResult) -> Option<Section> {
+    let edges = placement.calls.iter().flat_map(|calls| &calls.edges);
+    let has_local_loop = edges.filter(|edge| !edge.remote).any(|edge| {
+        placement.loops.iter().any(|found| {
+            matches!(&found.repeated, Repeated::Call { callee, .. } if callee.as_str() == edge.callee)
+                && found.handler.as_str() == edge.caller
+        })
+    });
+    let remark = if has_local_loop {
+        " A loop that stays in one process there costs more across a cut."
+    } else {
+        ""
+    };
     let advice = format!(
         "One call of a handler repeats each of these at least {LOOP_MIN} times. Use one call for all items, or one \
-         statement for all rows, such as a join. These are the times in {}; a loop across a cut costs more. For an \
-         example, see `cleave trace {}`.",
+         statement for all rows, such as a join. These are the times in {}.{remark} For an example, \
+         see `cleave trace {}`.",
         placement.name,
         placement.loops.first()?.trace_id
     );
@@ -159,6 +172,7 @@ mod tests {
     use super::*;
     use crate::reports::report::tests::comparison;
     use cleave_load_analysis::test_traces::sequential_loop;
+    use cleave_load_analysis::traced_calls::EdgeStats;
 
     #[test]
     fn full_screen_names_the_loop_and_what_batching_saves() {
@@ -197,6 +211,23 @@ mod tests {
             screen.contains("would save 2.00 to 20.0 ms per loop in apart."),
             "{screen}"
         );
+    }
+
+    #[test]
+    fn only_a_local_loop_costs_more_across_a_cut() {
+        for remote in [false, true] {
+            let mut report = comparison();
+            report.placements[1].loops = sequential_loop();
+            report.placements[1].calls.get_or_insert_default().edges = vec![EdgeStats {
+                caller: "pricing".to_owned(),
+                callee: "stock".to_owned(),
+                remote,
+                ..EdgeStats::default()
+            }];
+
+            let text = section(&report.placements[1]).unwrap().paragraphs.concat();
+            assert_eq!(text.contains("costs more across a cut"), !remote, "{text}");
+        }
     }
 
     #[test]
