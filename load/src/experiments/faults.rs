@@ -50,14 +50,12 @@ pub async fn add_to(report: &mut Report, options: &Options, plan: FaultPlan, lea
             report.notes.extend(benefits.notes);
             if benefits.interrupted {
                 mark_stopped(report);
-                report.notes.push("the faults were cut short".to_owned());
+                report.notes.push(missing(&plan, report.resilience.as_ref()));
             }
         }
         Err(_) if lease.stop.is_stopped() => {
             mark_stopped(report);
-            return report
-                .notes
-                .push("the run ended before it had the result of a fault".to_owned());
+            return report.notes.push(missing(&plan, None));
         }
         Err(error) => report
             .notes
@@ -68,6 +66,35 @@ pub async fn add_to(report: &mut Report, options: &Options, plan: FaultPlan, lea
     {
         comparison.faults = Some(Box::new(plan));
     }
+}
+
+/// Names the faults whose results a stopped run lacks.
+fn missing(plan: &FaultPlan, results: Option<&FaultReport>) -> String {
+    let is_measured = |kind: FaultKind, results: &FaultReport| {
+        if kind == FaultKind::Busy {
+            return !results.busy.is_empty();
+        }
+        let is_on_all_sides = |handler| {
+            plan.sides
+                .iter()
+                .all(|side| results.find(kind, &side.name, handler).is_some())
+        };
+        results.handlers().into_iter().all(is_on_all_sides)
+    };
+    let kinds = plan
+        .kinds
+        .iter()
+        .filter(|kind| !results.is_some_and(|results| is_measured(**kind, results)));
+    let kinds = Vec::from_iter(kinds.map(ToString::to_string)).join(" or ");
+    if kinds.is_empty() {
+        return "the faults were cut short".to_owned();
+    }
+
+    let subject = match plan.handlers.as_slice() {
+        [handler] => handler.as_str(),
+        _ => "each handler",
+    };
+    format!("the run ended before it had measured what happens while {subject} is {kinds}")
 }
 
 /// If their `costs` show that the sides have no failures of their own, a short block without a fault is enough.
@@ -361,6 +388,22 @@ fn describe_faults(kinds: &[FaultKind], handlers: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stopped_run_names_the_faults_that_it_lacks() {
+        let plan = FaultPlan {
+            sides: Vec::new(),
+            rate_per_s: 5.0,
+            handlers: vec!["report".parse().unwrap()],
+            kinds: vec![FaultKind::Slow, FaultKind::Busy],
+            fault_ns: 1,
+            patience_ns: 1,
+            has_chosen_rate: false,
+        };
+
+        assert!(missing(&plan, None).ends_with("while report is slow or busy"));
+        assert!(missing(&plan, Some(&FaultReport::default())).ends_with("while report is busy"));
+    }
 
     #[test]
     fn faults_are_counted_like_the_rows_of_the_report() {
