@@ -9,7 +9,7 @@ use cleave_protocol::api::placement::REPLICAS_MAX;
 use cleave_protocol::{HandlerName, QueueName};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::description::{cores_text, usage_section};
+pub(crate) use self::description::{cores_text, rate, usage_section};
 use crate::reports::report::PlacementResult;
 
 /// Share of its cores that a service uses at the named rate. Above it, waiting for a core soon outweighs the work.

@@ -15,7 +15,7 @@ use cleave_report::format::{self, list, whole_percent};
 use super::{PlacementResult, Report, edges, loops, quality};
 use crate::reports::faults::FaultReport;
 use crate::reports::ranking::{RankedCut, Ranking, SharedState};
-use crate::reports::sizes::{ServiceSize, Sizes, cores_text};
+use crate::reports::sizes::{ServiceSize, Sizes, cores_text, rate};
 
 const TERMS: &str = "Cleave runs the same modules, called handlers, in one process (the monolith) or in several. A cut is \
     a set of handlers that move together into a process of their own, as they would into a service.";
@@ -37,6 +37,13 @@ pub(super) fn sentences(report: &Report, ranking: &Ranking) -> Vec<String> {
     if let Some(sizes) = sizes_of(report, ranking) {
         sentences.extend(sizes.sentence());
         sentences.extend(services_sentence(&sizes));
+        sentences.extend(
+            different_rates(report, ranking, &sizes).map(|[of_sizes, of_cuts]| {
+                format!(
+                    "Sizes are from {of_sizes}/s and cuts from {of_cuts}/s: do not compare their CPU times."
+                )
+            }),
+        );
     }
     if ranking.cuts.is_empty() {
         sentences.extend(left_out(ranking));
@@ -55,6 +62,24 @@ fn sizes_of(report: &Report, ranking: &Ranking) -> Option<Sizes> {
         side: plain_name(ranking, &sizes.side).to_owned(),
         ..sizes.clone()
     })
+}
+
+/// Returns the rates at which the sizes and the cuts were measured, if they are not alike.
+fn different_rates(report: &Report, ranking: &Ranking, sizes: &Sizes) -> Option<[String; 2]> {
+    let of_cuts = side(report, &ranking.base)?.offered_per_s;
+    let is_alike = sizes.rate_per_s.is_none() || (0.9..1.1).contains(&(sizes.measured_per_s / of_cuts));
+    (!is_alike).then(|| [rate(sizes.measured_per_s), format::significant(of_cuts)])
+}
+
+fn sizes_section(report: &Report, ranking: &Ranking, sizes: &Sizes) -> Section {
+    let remark = different_rates(report, ranking, sizes).map(|[of_sizes, of_cuts]| {
+        format!(
+            "These CPU times are from {of_sizes} requests/s, and those of the cuts from {of_cuts}. A machine that is \
+             mostly idle needs more CPU time for a request, so neither the times nor their shares can be compared. Only \
+             the table of the cuts says what a split costs."
+        )
+    });
+    sizes.section().introduced_by(remark)
 }
 
 fn faults_of(report: &Report, ranking: &Ranking) -> Option<FaultReport> {
@@ -96,7 +121,7 @@ pub(super) fn document(report: &Report, ranking: &Ranking, head: Document) -> Do
         tables::reasons(ranking),
         best.and_then(tables::operations),
         benefits_section(report, ranking),
-        sizes.as_ref().map(Sizes::section),
+        sizes.as_ref().map(|sizes| sizes_section(report, ranking, sizes)),
         best.map(|best| obstacles_section(best, sizes.as_ref())),
         Some(method_section(ranking, sizes.as_ref()).introduced_by(head.provenance)),
     ];

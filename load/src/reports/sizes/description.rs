@@ -339,7 +339,7 @@ fn cpu_time(seconds: f64) -> String {
     format::duration_f64(seconds * 1e9)
 }
 
-fn rate(per_s: f64) -> String {
+pub(crate) fn rate(per_s: f64) -> String {
     if per_s < 10.0 {
         format::round_number(per_s)
     } else {

@@ -107,11 +107,27 @@ ad               <150 µs  <150 µs    2 %     95 %       0  no gain
 For 200 requests/s, the split needs ≈4.0 cores at 60 % utilization.
 Services: rest ≈1.5 cores in all, ≈2 × about 50 MB; catalog ≈2.5 cores in all,
 ≈3 × about 50 MB.
+Sizes are from 200/s and cuts from 100/s: do not compare their CPU times.
 The size holds for this machine's speed during a measurement of 4 s.
 6 rounds at 100 requests/s · scenario \"shop\" · --details shows more
 Apply it: cleave place together --split catalog
 ";
     assert_eq!(report.to_document().to_screen(), expected);
+}
+
+#[test]
+fn page_warns_of_cpu_times_from_different_rates() {
+    for (measured_per_s, warns) in [(200.0, true), (100.0, false)] {
+        let mut report = with_three_cuts();
+        report.sizes.insert(sizes(Some(200.0))).measured_per_s = measured_per_s;
+
+        let page = report.to_document().to_markdown();
+        assert_eq!(
+            page.contains("requests/s, and those of the cuts from 100."),
+            warns,
+            "{page}"
+        );
+    }
 }
 
 #[test]
