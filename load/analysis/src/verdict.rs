@@ -266,8 +266,15 @@ impl Evidence {
         }
 
         let shares = self.shares();
-        let [time, staying, gain] = [shares.time, shares.staying(), shares.gain()].map(whole_percent);
-        format!("{time} × {staying} ≈ {gain}")
+        let gain = whole_percent(shares.gain());
+        let percents =
+            |scale: f64| [shares.time, shares.staying()].map(|share| (share * 100.0 * scale).round() / scale);
+
+        // The factors get the decimals with which a reader arrives at the same product.
+        let mut rounded = [1.0, 10.0, 100.0].map(percents).into_iter();
+        let fitting = rounded.find(|[time, staying]| whole_percent(time * staying / 1e4) == gain);
+        let [time, staying] = fitting.unwrap_or_else(|| percents(1_000.0));
+        format!("{time} % × {staying} % ≈ {gain}")
     }
 
     /// Returns the share by which the CPU time may grow.

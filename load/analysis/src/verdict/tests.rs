@@ -283,6 +283,15 @@ fn reason_has_the_estimate_that_misses_a_third_although_the_interval_reaches_it(
 }
 
 #[test]
+fn printed_factors_give_the_printed_gain() {
+    let entry = Evidence {
+        surviving_share: Some(0.95),
+        ..cut("report", 0.154, 0.05, 0.0)
+    };
+    assert_eq!(entry.gain_calculation(), "15.4 % × 95 % ≈ 15 %");
+}
+
+#[test]
 fn range_of_a_saving_is_not_0_and_no_bound_exceeds_everything() {
     assert_eq!(percent_range((-0.295, -0.125)), "-30 to -12 %");
     assert_eq!(percent_bound(1.0), "100 %");
