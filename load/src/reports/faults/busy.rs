@@ -170,7 +170,7 @@ impl Busy {
             ),
             (
                 "#p95 outside",
-                "The same for requests that only the ingress answers. It shows how long the load generator and the \
+                "The p95 of requests that only the ingress answers. It shows how long the load generator and the \
                  home node waited for a core.",
             ),
         ]);
@@ -215,7 +215,12 @@ impl Busy {
         let figures = match self.outcome {
             BusyOutcome::Protected => format!("falls from {before} to {after} in {}", split.name),
             BusyOutcome::Harmed => format!("rises from {before} to {after} in {}{caveat}", split.name),
-            BusyOutcome::Same => format!("differs by less than users notice: {both}{caveat}"),
+            BusyOutcome::Same => {
+                return format!(
+                    "{start}, {} does not protect the others: their p95 is {both}, too close to notice{caveat}.",
+                    split.name
+                );
+            }
             BusyOutcome::NotProtected => {
                 format!("gains nothing that users notice: {both}. Whether it rises is open{cores}")
             }
@@ -224,10 +229,10 @@ impl Busy {
                 let calm = self.calm_median_ns.map(format::duration);
                 let usual = calm.map(|time| format!(", and they usually take {time}"));
                 format!(
-                    "is {both}{}. So a split can save at most {}; {} cores are too few to tell more",
+                    "is {both}{}. {} cores are too few to tell; with more, a split could save at most {}",
                     usual.unwrap_or_default(),
-                    format::duration(base.p95_ns.saturating_sub(self.floor_ns(split))),
-                    self.cores
+                    self.cores,
+                    format::duration(base.p95_ns.saturating_sub(self.floor_ns(split)))
                 )
             }
             _ => format!("varies too much between the rounds for an answer: {both}"),

@@ -231,8 +231,8 @@ mod tests {
         assert_eq!(open.outcome, BusyOutcome::TooFewCores);
         assert!(
             open.sentence().ends_with(
-                "p95 is 80.0 ms in a and 15.0 ms in b. So a split can save at most 80.0 ms; 2 cores are too few to \
-                 tell more."
+                "p95 is 80.0 ms in a and 15.0 ms in b. 2 cores are too few to tell; with more, a split could save \
+                 at most 80.0 ms."
             ),
             "{}",
             open.sentence()
@@ -322,7 +322,7 @@ mod tests {
 
         let open = on_two_cores(rounds_ms, 12);
         assert_eq!(open.outcome, BusyOutcome::TooFewCores);
-        let expected = "they usually take 12.0 ms. So a split can save at most 28.0 ms;";
+        let expected = "they usually take 12.0 ms. 2 cores are too few to tell; with more, a split could save at most 28.0 ms.";
         assert!(open.sentence().contains(expected), "{}", open.sentence());
 
         // A stall in the one calm block must not hide a gain.

@@ -366,7 +366,7 @@ fn page_says_how_the_cut_was_made_busy_and_names_options_that_work() {
     );
 
     assert_eq!(
-        measured.matches("differs by less than users notice").count(),
+        measured.matches("does not protect the others").count(),
         1,
         "{measured}"
     );
