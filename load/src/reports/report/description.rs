@@ -358,8 +358,8 @@ impl Report {
             format::plural(self.rounds as u64, "round", "rounds")
         };
         let early = match (self.running, self.interrupted) {
-            (true, _) => ", still running",
-            (false, true) => ", stopped early",
+            (true, _) => " · still running",
+            (false, true) => " · stopped early",
             (false, false) => "",
         };
         let is_single = self
@@ -369,11 +369,11 @@ impl Report {
         let load = if is_single { self.scenario.clone() } else { scenario };
         let rate = self.at_rate();
         match self.resilience.as_ref().map(FaultReport::details) {
-            None => format!("{length}{early}{rate} · {load}"),
+            None => format!("{length}{rate}{early} · {load}"),
             Some(faults) if self.comparisons.is_empty() => {
                 format!("Measured{rate}{early} · {faults} · {load}")
             }
-            Some(faults) => format!("{length}{early}{rate} · {faults} · {load}"),
+            Some(faults) => format!("{length}{rate}{early} · {faults} · {load}"),
         }
     }
 }

@@ -4,6 +4,7 @@ use cleave_report::document::{Section, Table};
 use cleave_report::format;
 
 use super::Report;
+use super::answers::is_withdrawn;
 
 /// Returns a table for each other placement.
 pub(super) fn sections(report: &Report) -> Vec<Section> {
@@ -44,13 +45,18 @@ pub(super) fn sections(report: &Report) -> Vec<Section> {
                     format!("{ratio} × ({low} to {high})")
                 });
                 let scope = if metric.is_tail() && metric.difference.is_some() { " per round" } else { "" };
+                let result = if report.interrupted && is_withdrawn(metric) {
+                    "no verdict".to_owned()
+                } else {
+                    metric.verdict.describe(metric.resolution)
+                };
                 table.row([
                     format::significant(level.rate_per_s),
                     metric.quantity.replace('_', " ").replace("cpu", "CPU") + scope,
                     format::duration_f64(metric.base * metric.unit_ns()),
                     format::duration_f64(metric.other * metric.unit_ns()),
                     ratio.unwrap_or_default(),
-                    metric.verdict.describe(metric.resolution) + remark,
+                    result + remark,
                 ]);
             }
         }

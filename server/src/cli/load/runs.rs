@@ -212,7 +212,8 @@ fn result(run: &LoadRun) -> String {
     if parts.is_empty() && run.verdict.is_none() && !run.interrupted {
         parts.push("ok");
     }
-    parts.extend(run.interrupted.then_some("stopped early"));
+    // A verdict begins with it.
+    parts.extend((run.interrupted && run.verdict.is_none()).then_some("stopped early"));
     parts.extend(
         run.build
             .filter(|build| *build != Build::Release)
@@ -328,6 +329,12 @@ mod tests {
             ..LoadRun::default()
         };
         assert_eq!(result(&stopped), "stopped early");
+
+        let verdict = Some("Stopped early. Split off reports.".to_owned());
+        assert_eq!(
+            result(&LoadRun { verdict, ..stopped }),
+            "Stopped early. Split off reports."
+        );
     }
 
     #[test]

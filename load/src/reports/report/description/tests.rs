@@ -157,7 +157,12 @@ fn only_rejected_measurements_are_called_not_valid() {
     assert!(title.contains("an unfinished run gives no verdict"), "{title}");
     assert_eq!(title.to_lowercase().matches("stopped").count(), 1, "{title}");
     assert!(!title.contains("too few"), "{title}");
-    assert!(!report.to_document().to_text().contains("valid"));
+    for level in &mut report.levels {
+        level.comparisons.clone_from(&report.comparisons);
+    }
+    let text = report.to_document().to_text();
+    assert!(!text.contains("valid") && !text.contains("not decided"), "{text}");
+    assert!(text.contains("requests/s · stopped early"), "{text}");
 
     report.generator.limited = true;
     let title = report.summary().title;
