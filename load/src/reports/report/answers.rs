@@ -166,7 +166,7 @@ fn measured(metric: &ComparedMetric) -> Option<MeasuredChange> {
 }
 
 /// Returns true if there were enough samples, but they say nothing about the placements.
-pub(super) fn is_withdrawn(metric: &ComparedMetric) -> bool {
+fn is_withdrawn(metric: &ComparedMetric) -> bool {
     metric.difference.is_some() && metric.interval.is_none()
 }
 

@@ -4,7 +4,6 @@ use cleave_report::document::{Section, Table};
 use cleave_report::format;
 
 use super::Report;
-use super::answers::is_withdrawn;
 
 /// Returns a table for each other placement.
 pub(super) fn sections(report: &Report) -> Vec<Section> {
@@ -45,7 +44,7 @@ pub(super) fn sections(report: &Report) -> Vec<Section> {
                     format!("{ratio} × ({low} to {high})")
                 });
                 let scope = if metric.is_tail() && metric.difference.is_some() { " per round" } else { "" };
-                let result = if report.interrupted && is_withdrawn(metric) {
+                let result = if report.interrupted && metric.interval.is_none() {
                     "no verdict".to_owned()
                 } else {
                     metric.verdict.describe(metric.resolution)

@@ -157,10 +157,15 @@ fn only_rejected_measurements_are_called_not_valid() {
     assert!(title.contains("an unfinished run gives no verdict"), "{title}");
     assert_eq!(title.to_lowercase().matches("stopped").count(), 1, "{title}");
     assert!(!title.contains("too few"), "{title}");
-    for level in &mut report.levels {
-        level.comparisons.clone_from(&report.comparisons);
-    }
+    report.levels = vec![crate::reports::report::levels::Level {
+        rate_per_s: 100.0,
+        share_of_capacity: None,
+        limited: false,
+        placements: Vec::new(),
+        comparisons: report.comparisons.clone(),
+    }];
     let text = report.to_document().to_text();
+    report.levels.clear();
     assert!(!text.contains("valid") && !text.contains("not decided"), "{text}");
     assert!(text.contains("requests/s · stopped early"), "{text}");
 
