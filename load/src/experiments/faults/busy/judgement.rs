@@ -322,7 +322,8 @@ mod tests {
 
         let open = on_two_cores(rounds_ms, 12);
         assert_eq!(open.outcome, BusyOutcome::TooFewCores);
-        let expected = "they usually take 12.0 ms. 2 cores are too few to tell; with more, a split could save at most 28.0 ms.";
+        let expected = "they usually take 12.0 ms. 2 cores are too few to tell; with more, a split could save \
+                        at most 28.0 ms.";
         assert!(open.sentence().contains(expected), "{}", open.sentence());
 
         // A stall in the one calm block must not hide a gain.
