@@ -22,7 +22,7 @@ use self::shop::Shop;
 use crate::support::Slot;
 
 #[test]
-#[ignore = "needs kubernetes"]
+#[ignore = "needs kubernetes, quiet"]
 fn shop_takes_orders_while_kubernetes_changes_its_pods() {
     let programs = std::env::var_os("CLEAVE_KUBERNETES");
     let programs = programs.expect("CLEAVE_KUBERNETES names the folder of etcd, kubectl and kube-apiserver");
