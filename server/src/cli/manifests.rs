@@ -160,11 +160,13 @@ impl Input<'_> {
                 reasons.join("\n  ")
             )
         })?;
-        for warning in plan::warnings(placement, &plan) {
+
+        let groups = groups(&plan, |handler| self.config.has_local_data(handler));
+        for warning in groups.warnings(placement, &plan) {
             obstacles.note(warning);
         }
 
-        Ok(groups(&plan, |handler| self.config.has_local_data(handler)))
+        Ok(groups)
     }
 
     /// Returns the variables that the Secret must have, and says how to create it.

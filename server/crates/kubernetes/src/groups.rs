@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use cleave_placement::plan::Plan;
+use cleave_placement::plan::{self, Plan};
+use cleave_protocol::api::placement::Placement;
 use cleave_protocol::{HandlerName, NodeName};
 
-use crate::names::{INGRESS_GROUP, group_label};
+use crate::names::{INGRESS, INGRESS_GROUP, group_label};
 
 /// With fewer pods, the ingress would depend on one process.
 pub const INGRESS_REPLICAS_MIN: u32 = 2;
@@ -44,6 +45,23 @@ impl Groups {
     /// Returns the group of a handler, or `None` if no Deployment runs it.
     pub fn of(&self, handler: &HandlerName) -> Option<&Group> {
         self.all().find(|group| group.handlers.contains(handler))
+    }
+
+    /// Like [`plan::warnings`], which takes the handlers of the ingress for those of a single home node.
+    pub fn warnings(&self, placement: &Placement, plan: &Plan) -> Vec<String> {
+        let mut others = placement.clone();
+        let mut notes = Vec::new();
+        for name in &self.ingress.handlers {
+            if let Some(wanted) = others.replicas.remove(name).filter(|wanted| *wanted > 1) {
+                notes.push(format!(
+                    "`{name}` runs in the pods of `{INGRESS}`, so the replicas of that Deployment apply instead of \
+                     its own {wanted}; use `kubectl scale`, or place it `apart` or in a group of its own"
+                ));
+            }
+        }
+
+        notes.extend(plan::warnings(&others, plan));
+        notes
     }
 }
 
@@ -123,6 +141,35 @@ mod tests {
         let groups = groups_of(&Placement::default(), &["ad", "cart"], "");
         assert_eq!(groups.ingress.handlers, names(&["ad", "cart"]));
         assert_eq!((groups.others, groups.on_home), (vec![], vec![]));
+    }
+
+    #[test]
+    fn replicas_of_the_ingress_apply_to_its_handlers_but_not_to_those_of_home() {
+        let cart = HandlerName::parse("cart").unwrap();
+        let placement = Placement {
+            replicas: [(cart.clone(), 2)].into(),
+            ..Placement::default()
+        };
+        let member = Member {
+            name: cart,
+            bound_to: Vec::new(),
+            machines: Vec::new(),
+        };
+        let plan = plan(&placement, &[member], usize::MAX).unwrap();
+
+        for (needs_home, expected) in [
+            (
+                false,
+                "`cleave-ingress`, so the replicas of that Deployment apply",
+            ),
+            (true, "has one replica instead of 2"),
+        ] {
+            let notes = groups(&plan, |_| needs_home).warnings(&placement, &plan);
+            assert!(
+                matches!(&notes[..], [note] if note.contains(expected)),
+                "{notes:?}"
+            );
+        }
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub struct Request {
     pub plan: Plan,
     /// Parts that are impossible.
     pub refused: Vec<String>,
-    /// Settings without an effect.
+    /// Settings without an effect, except those of [`plan::warnings`], which depend on the Deployments.
     pub notes: Vec<String>,
     /// The last generation that has asked for the replicas of each handler.
     pub scaled: BTreeMap<HandlerName, u64>,
@@ -70,8 +70,7 @@ impl DesiredState {
             self.machines.children_max(),
         );
 
-        let mut notes = plan::warnings(&self.placement, &plan);
-        notes.extend(ineffective_settings(&self.placement, &plan, &self.inventory));
+        let mut notes = ineffective_settings(&self.placement, &plan, &self.inventory);
         notes.extend(self.machines.rules.keys().map(|handler| {
             format!(
                 "`machines` of `{handler}` has no effect on Kubernetes; give its Deployment a node selector"

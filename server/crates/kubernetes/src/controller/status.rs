@@ -106,7 +106,8 @@ impl Situation<'_> {
 
     /// Returns what the user should know about the Deployments.
     pub(super) fn notes(&self) -> Vec<String> {
-        let mut notes = self.request.notes.clone();
+        let mut notes = self.groups.warnings(&self.request.placement, &self.request.plan);
+        notes.extend_from_slice(&self.request.notes);
         for group in self.groups.all() {
             let name = deployment_name(&group.name);
             let (up, wanted) = (
