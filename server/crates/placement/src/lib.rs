@@ -332,10 +332,10 @@ impl PlacementController {
 
     /// Drains and restarts a child node, while other nodes serve its handlers.
     pub fn drain(&self, node: &NodeName) -> Result<Accepted, Error> {
+        self.refuse_pod(node, "")?;
         if *node == NodeName::home() {
             return Err(Error::CannotDrainHome);
         }
-        self.refuse_pod(node, "")?;
         let status = self.status.borrow().clone();
         let nodes: Vec<&str> = status
             .handlers

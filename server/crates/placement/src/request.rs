@@ -134,6 +134,12 @@ impl PlacementController {
         if !self.is_on_kubernetes() {
             return Ok(());
         }
+        if *node == NodeName::home() {
+            // Without `option`: after a forced deletion, two homes could use the volume at once.
+            let reason = "Kubernetes ends and starts the home node; run `kubectl delete pod cleave-home-0`";
+            return Err(Error::OnKubernetes(reason.to_owned()));
+        }
+
         let pod = node.on(&MachineName::home());
         Err(Error::OnKubernetes(format!(
             "Kubernetes ends and starts the pods; run `kubectl delete pod {pod}{option}`, or `kubectl rollout restart` for \
@@ -224,6 +230,19 @@ mod tests {
             "{refusal}"
         );
         assert!(!refusal.contains("home"), "{refusal}");
+    }
+
+    #[test]
+    fn restart_and_kill_of_home_name_its_pod() {
+        let (controller, _input) = apart_on_kubernetes();
+        let restart = controller.drain(&NodeName::home()).unwrap_err();
+        let kill = controller.refuse_pod(&NodeName::home(), " --force").unwrap_err();
+        for refusal in [restart.to_string(), kill.to_string()] {
+            assert!(
+                refusal.ends_with("`kubectl delete pod cleave-home-0`"),
+                "{refusal}"
+            );
+        }
     }
 
     #[test]

@@ -26,11 +26,11 @@ pub(super) async fn kill(
     PathParam(node): PathParam<NodeName>,
     _: JsonBody<EmptyBody>,
 ) -> Result<StatusCode, ApiError> {
+    app.placement.refuse_pod(&node, " --force")?;
     if node == NodeName::home() {
         let detail = "the home node cannot be killed, because it serves this request; stop it with Ctrl-C in its terminal";
         return Err(ApiError::invalid(detail));
     }
-    app.placement.refuse_pod(&node, " --force")?;
     if app.home.kill_node(&node) {
         Ok(StatusCode::NO_CONTENT)
     } else {
