@@ -251,7 +251,8 @@ fn resources(
     });
     let is_distorted = base.has_other_traffic() || other.has_other_traffic();
     let cpu = cpu.or_else(|| is_distorted.then(|| format!("CPU time per request{of}: {CPU_UNKNOWN}.")));
-    let memory = memory::sentence(&of, base, other);
+    // The table of sizes counts shared pages in full, so its memory would contradict this one.
+    let memory = memory::sentence(&of, base, other).filter(|_| report.sizes.is_none());
     let capacity = base.capacity_per_s.zip(other.capacity_per_s).map(|(from, to)| {
         format!(
             "Capacity{of}: {} → {} requests/s.",
@@ -259,10 +260,8 @@ fn resources(
             capacity(other, to)
         )
     });
-    let sizes = Vec::from_iter(memory.into_iter().chain(capacity));
-    cpu.into_iter()
-        .chain((!sizes.is_empty()).then(|| sizes.join(" ")))
-        .collect()
+    let sizes = memory.into_iter().chain(capacity).reduce(|a, b| a + " " + &b);
+    cpu.into_iter().chain(sizes).collect()
 }
 
 /// Names a side, if several are compared with the base.

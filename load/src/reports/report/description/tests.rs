@@ -42,6 +42,9 @@ Messages to email, for which no request waits: done after 1.00 ms → 90.0 ms.
 6 rounds at 100 requests/s · scenario \"shop\" · --details shows more
 ";
     assert_eq!(report.to_document().to_screen(), expected);
+
+    report.sizes = Some(Box::default());
+    assert!(!summary::sentences(&report).concat().contains("Memory"));
 }
 
 #[test]
@@ -52,11 +55,8 @@ fn undecided_answer_has_the_cost_of_the_traced_calls() {
             .to_document()
             .to_screen()
     };
-    assert!(
-        screen("inconclusive").contains(sentence),
-        "{}",
-        screen("inconclusive")
-    );
+    let undecided = screen("inconclusive");
+    assert!(undecided.contains(sentence), "{undecided}");
     assert!(!screen("together better").contains("In the traces"));
 }
 
