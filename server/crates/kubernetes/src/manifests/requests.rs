@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
-/// Says which requests of a workload are measured.
+/// Says which requests of a workload are measured, and which are a minimum instead.
 const ANNOTATION: &str = "cleave/requests";
 /// Room above the measured memory, for more instances than the run has needed.
 const MEMORY_FACTOR: f64 = 1.5;
@@ -41,8 +41,35 @@ struct Amount {
     mebibytes: u64,
 }
 
+/// Where the amount of one resource comes from.
+#[derive(Clone, Copy, PartialEq)]
+enum Source {
+    Measured,
+    Minimum,
+    NotMeasured,
+}
+
+impl Source {
+    fn of(measured: Option<u64>, min: u64) -> Self {
+        match measured {
+            Some(amount) if amount < min => Self::Minimum,
+            Some(_) => Self::Measured,
+            None => Self::NotMeasured,
+        }
+    }
+
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Measured => "measured",
+            Self::Minimum => "raised to the minimum",
+            Self::NotMeasured => "not measured",
+        }
+    }
+}
+
 pub(super) struct Requests {
-    measured: Measured,
+    cpu: Source,
+    memory: Source,
     amount: Amount,
 }
 
@@ -58,14 +85,18 @@ impl Requests {
     fn new(measured: Measured, default: Amount, min: Amount) -> Self {
         let millicores = |cores: f64| (cores * 1_000.0).ceil() as u64;
         let mebibytes = |bytes: u64| ((bytes as f64 * MEMORY_FACTOR) as u64).div_ceil(1 << 20);
-        let millicores = measured.cores.map_or(default.millicores, millicores);
-        let mebibytes = measured.resident_bytes.map_or(default.mebibytes, mebibytes);
+        let millicores = measured.cores.map(millicores);
+        let mebibytes = measured.resident_bytes.map(mebibytes);
 
         let amount = Amount {
-            millicores: millicores.max(min.millicores),
-            mebibytes: mebibytes.max(min.mebibytes),
+            millicores: millicores.unwrap_or(default.millicores).max(min.millicores),
+            mebibytes: mebibytes.unwrap_or(default.mebibytes).max(min.mebibytes),
         };
-        Self { measured, amount }
+        Self {
+            cpu: Source::of(millicores, min.millicores),
+            memory: Source::of(mebibytes, min.mebibytes),
+            amount,
+        }
     }
 
     pub(super) fn resources(&self) -> ResourceRequirements {
@@ -81,12 +112,35 @@ impl Requests {
     }
 
     pub(super) fn annotations(&self) -> BTreeMap<String, String> {
-        let source = match (self.measured.cores, self.measured.resident_bytes) {
-            (Some(_), Some(_)) => "measured",
-            (Some(_), None) => "memory not measured",
-            (None, Some(_)) => "CPU not measured",
-            (None, None) => "not measured",
+        let source = match (self.cpu, self.memory) {
+            (cpu, memory) if cpu == memory => cpu.as_str().to_owned(),
+            (Source::Measured, memory) => format!("memory {}", memory.as_str()),
+            (cpu, Source::Measured) => format!("CPU {}", cpu.as_str()),
+            (cpu, memory) => format!("CPU {}, memory {}", cpu.as_str(), memory.as_str()),
         };
-        BTreeMap::from([(ANNOTATION.to_owned(), source.to_owned())])
+        BTreeMap::from([(ANNOTATION.to_owned(), source)])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn annotation_says_where_a_minimum_replaces_the_measurement() {
+        for (cores, resident_bytes, expected) in [
+            (Some(0.2), Some(140 << 20), "raised to the minimum"),
+            (Some(0.25), Some(400 << 20), "measured"),
+            (Some(0.2), Some(400 << 20), "CPU raised to the minimum"),
+            (Some(0.5), Some(140 << 20), "memory raised to the minimum"),
+            (Some(0.2), None, "CPU raised to the minimum, memory not measured"),
+            (None, None, "not measured"),
+        ] {
+            let requests = Requests::of_home(Measured {
+                cores,
+                resident_bytes,
+            });
+            assert_eq!(requests.annotations()[ANNOTATION], expected);
+        }
     }
 }
