@@ -49,7 +49,11 @@ impl Topology {
         });
 
         Self {
-            nodes: current_nodes(&handlers, &context.placement.status()),
+            nodes: current_nodes(
+                &handlers,
+                &context.placement.status(),
+                context.placement.is_on_kubernetes(),
+            ),
             links: counted.chain(declared).collect(),
         }
     }
@@ -67,7 +71,11 @@ impl Topology {
 /// the map. So a handler is missing from a snapshot only if it did not exist.
 pub(super) fn placement_to_record(context: &Context) -> PlacementStatus {
     let mut status = context.placement.status();
-    let nodes = current_nodes(&context.home.handlers(), &status);
+    let nodes = current_nodes(
+        &context.home.handlers(),
+        &status,
+        context.placement.is_on_kubernetes(),
+    );
     status.handlers = nodes
         .into_iter()
         .map(|(name, node)| (name, place_on(node)))
@@ -87,7 +95,11 @@ fn place_on(node: NodeName) -> HandlerPlace {
 }
 
 /// Returns the box of each handler: its node, or a name for all replicas of that node.
-fn current_nodes(handlers: &[Handler], status: &PlacementStatus) -> BTreeMap<HandlerName, NodeName> {
+fn current_nodes(
+    handlers: &[Handler],
+    status: &PlacementStatus,
+    are_pods: bool,
+) -> BTreeMap<HandlerName, NodeName> {
     let mut nodes = first_nodes(handlers, status);
     let mut replicas: BTreeMap<NodeName, BTreeSet<NodeName>> = BTreeMap::new();
     for (name, first) in &nodes {
@@ -99,7 +111,7 @@ fn current_nodes(handlers: &[Handler], status: &PlacementStatus) -> BTreeMap<Han
         replicas.entry(first.clone()).or_default().extend(all.cloned());
     }
 
-    let boxes = replica_boxes::name_boxes(&replicas);
+    let boxes = replica_boxes::name_boxes(&replicas, are_pods);
     for node in nodes.values_mut() {
         if let Some(name) = boxes.get(&*node) {
             node.clone_from(name);
@@ -202,7 +214,7 @@ mod tests {
         let mut status = harness.context.placement.status();
         status.handlers = [(name("till"), place)].into();
 
-        let nodes = current_nodes(&harness.context.home.handlers(), &status);
+        let nodes = current_nodes(&harness.context.home.handlers(), &status, false);
         assert_eq!(nodes[&name("till")].as_str(), "replicas-of-till@a-and-b");
     }
 

@@ -67,7 +67,7 @@ fn map_names_every_machine(map: &MapLayout, replicas: &[Pod]) {
     let node = found.expect("the catalog has a box").node.as_str();
     let (group, machines) = node.split_once('@').expect("the box names machines");
 
-    assert!(group.starts_with("replicas-of-cleave-catalog"), "{node}");
+    assert_eq!(group, "cleave-catalog", "{node}");
     assert_eq!(
         BTreeSet::from_iter(machines.split("-and-")),
         BTreeSet::from_iter(replicas.iter().map(|pod| pod.machine.as_str()))

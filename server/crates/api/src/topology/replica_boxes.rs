@@ -1,4 +1,5 @@
-//! Names the boxes of the map that stand for several replicas: `replicas-of-cart@a-and-b`.
+//! Names the boxes of the map that stand for several replicas: `replicas-of-cart@a-and-b`, or
+//! `cleave-cart@a-and-b` for the pods of a Deployment.
 //!
 //! The map draws each handler once, and takes the frame and the usage of a box from its name. No node has such a name, so
 //! the box shows no CPU or memory of a single replica, and its frame names all machines. The history keeps the name too.
@@ -9,9 +10,18 @@ use cleave_protocol::{MachineName, NodeName};
 
 /// Maximum length of the replicas' common name. It leaves room for the rest of a node name.
 const COMMON_BYTES_MAX: usize = 44;
+/// Kubernetes names a pod after its Deployment, and appends the hash of its template and a random word.
+const POD_SUFFIX_WORDS: usize = 2;
 
 /// Takes the replicas by their first node, and returns the name of the box for each first node that needs one.
-pub(super) fn name_boxes(replicas: &BTreeMap<NodeName, BTreeSet<NodeName>>) -> BTreeMap<NodeName, NodeName> {
+pub(super) fn name_boxes(
+    replicas: &BTreeMap<NodeName, BTreeSet<NodeName>>,
+    are_pods: bool,
+) -> BTreeMap<NodeName, NodeName> {
+    // A child has the name of its group, so its box needs a prefix. A pod never has the name of its Deployment.
+    let (prefix, suffix_words) = if are_pods { ("", POD_SUFFIX_WORDS) } else { ("replicas-of-", 0) };
+    let is_pod = |name: &NodeName| are_pods && replicas.values().any(|nodes| nodes.contains(name));
+
     let mut names: BTreeMap<NodeName, NodeName> = BTreeMap::new();
     for (first, nodes) in replicas {
         // Local replicas are named after the first one. The page needs the name of home to move handlers there.
@@ -20,19 +30,19 @@ pub(super) fn name_boxes(replicas: &BTreeMap<NodeName, BTreeSet<NodeName>>) -> B
             continue;
         }
 
-        let (common, machines) = (common_name(nodes), machines(nodes));
+        let (common, machines) = (common_name(nodes, suffix_words), machines(nodes));
         let numbered = (2..=replicas.len()).map(|number| format!("{common}-{number}"));
         let free = std::iter::once(common.clone())
             .chain(numbered)
-            .filter_map(|name| NodeName::parse(&format!("replicas-of-{name}@{machines}")).ok())
-            .find(|name| names.values().all(|taken| taken != name));
+            .filter_map(|name| NodeName::parse(&format!("{prefix}{name}@{machines}")).ok())
+            .find(|name| !is_pod(name) && names.values().all(|taken| taken != name));
         names.extend(free.map(|name| (first.clone(), name)));
     }
     names
 }
 
-/// Returns the words with which the names of all nodes begin.
-fn common_name(nodes: &BTreeSet<NodeName>) -> String {
+/// Returns the words with which the names of all nodes begin, without the last `suffix_words` of a name.
+fn common_name(nodes: &BTreeSet<NodeName>, suffix_words: usize) -> String {
     let names = Vec::from_iter(
         nodes
             .iter()
@@ -41,6 +51,7 @@ fn common_name(nodes: &BTreeSet<NodeName>) -> String {
     let mut words = names
         .first()
         .map_or_default(|name| Vec::from_iter(name.as_str().split('-')));
+    words.truncate(words.len().saturating_sub(suffix_words));
     for name in &names {
         let pairs = words.iter().zip(name.as_str().split('-'));
         let shared = pairs.take_while(|(known, word)| *known == word).count();
@@ -66,13 +77,17 @@ fn machines(nodes: &BTreeSet<NodeName>) -> String {
 mod tests {
     use super::*;
 
-    /// Each text has the replicas of one box.
     fn names(boxes: &[&str]) -> Vec<String> {
+        names_of(boxes, false)
+    }
+
+    /// Each text has the replicas of one box.
+    fn names_of(boxes: &[&str], are_pods: bool) -> Vec<String> {
         let replicas = boxes.iter().map(|text| {
             let nodes = Vec::from_iter(text.split(' ').map(|node| NodeName::parse(node).unwrap()));
             (nodes[0].clone(), BTreeSet::from_iter(nodes))
         });
-        let names = name_boxes(&replicas.collect());
+        let names = name_boxes(&replicas.collect(), are_pods);
         names.values().map(NodeName::to_string).collect()
     }
 
@@ -84,6 +99,23 @@ mod tests {
             ("cart cart-2@b", "replicas-of-cart@b-and-home"),
         ] {
             assert_eq!(names(&[nodes]), [expected]);
+        }
+    }
+
+    #[test]
+    fn box_of_pods_has_the_name_of_their_deployment_but_never_that_of_a_pod() {
+        for (boxes, expected) in [
+            (
+                &["cleave-add-7f-bx@c cleave-add-7f-by@b"][..],
+                "cleave-add@b-and-c",
+            ),
+            (&["cleave-add-7f-bx@c cleave-add-9d-k@c"][..], "cleave-add@c"),
+            (
+                &["cleave-a-7f-k-9d-x@c cleave-a-7f-k-9d-y@c", "cleave-a-7f-k@c"][..],
+                "cleave-a-7f-k-2@c",
+            ),
+        ] {
+            assert_eq!(names_of(boxes, true), [expected]);
         }
     }
 
