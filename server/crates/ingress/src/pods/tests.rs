@@ -1,3 +1,5 @@
+//! Tests of what home and the pods of the ingress tell each other.
+
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
