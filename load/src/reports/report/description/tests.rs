@@ -282,7 +282,7 @@ fn markdown_has_whole_names_and_explains_memory_and_percentiles() {
     for part in [
         "| metric | together | database-engine-apart |",
         "Other Cleave processes",
-        "of all rounds together",
+        "The other percentiles are of all requests.",
     ] {
         assert!(markdown.contains(part), "{part}: {markdown}");
     }
