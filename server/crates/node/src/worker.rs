@@ -166,8 +166,15 @@ impl Worker {
         }
     }
 
-    /// Drops the faults of a home process that another one has replaced, and fails the calls to it.
+    /// Drops the faults of a home process that another one has replaced, and fails the calls to it. Reports go to the
+    /// successor from now on.
     pub fn forget_home(&self, former: &NodeRoute, successor: &NodeRoute) {
+        // `serve` can send its next report before `set_home` is called. At the former address, it would wait for a
+        // connection until the timeout, and leave the successor's routes unread meanwhile.
+        if let Some(address) = self.home.lock().as_mut() {
+            *address = successor.address;
+        }
+
         self.local_node.router.faults().reset();
         self.local_node.router.apply_faults();
         // An end also counts for all lower incarnations, and these follow the clocks of two machines.
