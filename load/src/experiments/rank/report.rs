@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cleave_common::statistics::{Difference, LOOKS_MAX, Test, Verdict};
+use cleave_load_analysis::shares::narrow_intervals;
 use cleave_load_analysis::statements::TracedStatements;
 use cleave_load_generator::progress::Event;
 use cleave_protocol::api::load_tests::LoadEstimate;
@@ -35,12 +36,18 @@ impl Run<'_> {
 
     /// Returns the figures of the rounds so far, with the cuts in the order of their sides.
     pub(super) fn ranking(&self) -> Ranking {
+        let mut cuts = Vec::from_iter((1..).zip(&self.cuts).map(|(side, cut)| self.ranked(side, cut)));
+        narrow_intervals(&mut cuts, |ranked| {
+            (
+                ranked.cut.handlers(),
+                ranked.cpu_share,
+                &mut ranked.cpu_share_interval,
+            )
+        });
+
         Ranking {
             base: self.sides[0].name.clone(),
-            cuts: (1..)
-                .zip(&self.cuts)
-                .map(|(side, cut)| self.ranked(side, cut))
-                .collect(),
+            cuts,
             ..Ranking::default()
         }
     }
