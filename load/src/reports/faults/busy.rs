@@ -212,15 +212,11 @@ impl Busy {
         let caveat = few.map_or_else(String::new, |few| {
             format!(". More than {few} cores may change that")
         });
+        let unprotected = format!("{start}, {} does not protect the others: their p95", split.name);
         let figures = match self.outcome {
             BusyOutcome::Protected => format!("falls from {before} to {after} in {}", split.name),
-            BusyOutcome::Harmed => format!("rises from {before} to {after} in {}{caveat}", split.name),
-            BusyOutcome::Same => {
-                return format!(
-                    "{start}, {} does not protect the others: their p95 is {both}, too close to notice{caveat}.",
-                    split.name
-                );
-            }
+            BusyOutcome::Harmed => return format!("{unprotected} rises from {before} to {after}{caveat}."),
+            BusyOutcome::Same => return format!("{unprotected} is {both}, too close to notice{caveat}."),
             BusyOutcome::NotProtected => {
                 format!("gains nothing that users notice: {both}. Whether it rises is open{cores}")
             }

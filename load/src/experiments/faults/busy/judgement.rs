@@ -188,6 +188,20 @@ mod tests {
     }
 
     #[test]
+    fn split_that_harms_the_others_does_not_protect_them() {
+        let mut busy = Busy {
+            handlers: vec!["ad".parse().unwrap()],
+            ..Busy::default()
+        };
+        busy.outcome = judge(&mut busy, ["a", "b"], &[side([1; 6], 1), side([10; 6], 1)]);
+
+        let sentence = busy.sentence();
+        let expected =
+            "While ad is busy, b does not protect the others: their p95 rises from 19.0 ms to 190 ms.";
+        assert!(sentence.starts_with(expected), "{sentence}");
+    }
+
+    #[test]
     fn verdict_needs_rounds_that_agree() {
         let steady = || side([4; 6], 1);
         assert_eq!(
