@@ -5,6 +5,7 @@
 //! Invariants:
 //! - Accepting a span or a log line never waits. What does not fit is dropped and counted.
 //! - Spans can arrive in any order, repeatedly, late and from any node. A trace keeps its place in the list.
+//! - Lists omit a new trace until its root arrives, but only for a short time. Its id finds it at once.
 //! - The oldest traces are deleted to keep the limits of size and age. A clock that is ahead deletes none for a day.
 //! - Stored traces survive a restart. Blocks are validated when they are read, and an error names a damaged one.
 //! - The size of an answer does not grow with the trace.
@@ -60,6 +61,7 @@ pub use ingest::tail_sampling::policy::{SlowThreshold, TailSamplingPolicy};
 use ingest::writer::{Flush, Inputs, TraceStats, TraceWriter};
 use query::scan::Scans;
 pub use query::{Column, Condition, Field, KINDS, Literal, Op, Query, SetOp};
+use store::awaited_roots::AwaitedRoots;
 pub use store::blocks::blocks_read;
 use store::change_log::ChangeLog;
 use store::column_cache::ColumnCache;
@@ -188,6 +190,7 @@ struct Inner {
     external_sums: ExternalSumCache,
     external_version: Arc<AtomicU64>,
     change_log: Arc<ChangeLog>,
+    awaited_roots: Arc<AwaitedRoots>,
     /// Results of recent searches.
     scans: Scans,
 }
@@ -263,6 +266,7 @@ impl Traces {
             external_sums: ExternalSumCache::default(),
             external_version: Arc::clone(&store.external_version),
             change_log: Arc::clone(&store.change_log),
+            awaited_roots: Arc::clone(&store.awaited_roots),
             scans: Scans::default(),
         }));
         traces.spawn_eviction(tasks);
@@ -405,7 +409,8 @@ impl Traces {
     }
 
     /// Subscribes to the summaries of changed traces whose root has ended, oldest first. A trace that still grows is
-    /// sent again. A slow subscriber loses the oldest summaries.
+    /// sent again. A trace without a root is sent once, when lists stop waiting for the root. A slow subscriber loses the
+    /// oldest summaries.
     pub fn subscribe(&self) -> broadcast::Receiver<Arc<[TraceSummary]>> {
         self.0.stats.summaries.subscribe()
     }

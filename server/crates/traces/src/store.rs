@@ -9,6 +9,7 @@
 //! statements for many rows. `blocks.rs`, `read.rs`, `links.rs` and `sample.rs` serve the readers.
 
 mod active;
+pub(super) mod awaited_roots;
 pub(super) mod block;
 pub(super) mod blocks;
 pub(super) mod change_log;
@@ -48,6 +49,7 @@ use crate::numbers::saturating_i64;
 use crate::store::block::{BLOCK_SPANS_MAX, StringIds};
 use crate::store::retention::TRACE_SPANS_MAX;
 use active::{ActiveTrace, ActiveTraces};
+use awaited_roots::{AwaitedRoots, RootChanges};
 use change_log::ChangeLog;
 use confirmed_time::ConfirmedTime;
 use pending_blocks::PendingBlocks;
@@ -94,6 +96,7 @@ pub(super) struct Store {
     strings: Arc<StringTable>,
     active: ActiveTraces,
     pub(super) change_log: Arc<ChangeLog>,
+    pub(super) awaited_roots: Arc<AwaitedRoots>,
     /// Id of the next new trace.
     next_id: i64,
     /// Numbers of stored traces and spans.
@@ -137,6 +140,7 @@ impl Store {
                     strings: Arc::new(strings),
                     active: ActiveTraces::default(),
                     change_log: Arc::default(),
+                    awaited_roots: Arc::new(AwaitedRoots::new(next_id)),
                     next_id,
                     traces,
                     spans,
@@ -169,10 +173,16 @@ impl Store {
         Arc::clone(&self.strings)
     }
 
-    /// Stores the whole batch or, after an error, nothing. Removes the spans that exceed a limit from `spans`.
-    pub(super) fn write(&mut self, spans: &mut Vec<Span>, now_ns: u64) -> Result<WriteOutcome, db::Error> {
+    /// Stores the whole batch or, after an error, nothing. Removes the spans that exceed a limit from `spans`. The times
+    /// are the current readings of both clocks.
+    pub(super) fn write(
+        &mut self,
+        spans: &mut Vec<Span>,
+        now_ns: u64,
+        steady_ns: u64,
+    ) -> Result<WriteOutcome, db::Error> {
         let first_new = self.next_id;
-        let outcome = self.write_all(spans, now_ns);
+        let outcome = self.write_all(spans, now_ns, steady_ns);
         if outcome.is_err() {
             // The cached traces may contain changes that were rolled back.
             self.active.clear();
@@ -181,7 +191,12 @@ impl Store {
         outcome.map_err(|error| self.writer.error(error))
     }
 
-    fn write_all(&mut self, spans: &mut Vec<Span>, now_ns: u64) -> Result<WriteOutcome, SqlError> {
+    fn write_all(
+        &mut self,
+        spans: &mut Vec<Span>,
+        now_ns: u64,
+        steady_ns: u64,
+    ) -> Result<WriteOutcome, SqlError> {
         let Self {
             writer,
             strings,
@@ -203,6 +218,7 @@ impl Store {
         let groups = group_by_trace(spans, &numbers);
 
         let mut changes_external = false;
+        let mut roots = RootChanges::default();
         let changed = writer.write(Synchronous::Normal, |connection| {
             for (trace_id, _) in &groups {
                 if open.contains(*trace_id) {
@@ -226,6 +242,7 @@ impl Store {
                 let origin = external::Origin::new(trace.id, rows.iter().map(|(span, _)| *span), now_ns);
                 trace.may_be_external |= origin.as_ref().is_some_and(|origin| origin.has_external);
                 changes_external |= trace.may_be_external;
+                let is_recent = origin.is_none();
                 origins.extend(origin);
                 let side_ids = rows.iter().find_map(|(span, _)| strings.side_ids(span));
                 of_sides.extend(
@@ -240,6 +257,7 @@ impl Store {
                 }
                 if pending.spans > before {
                     changed.push(*trace_id);
+                    roots.note(*trace_id, trace, trace.id >= first_new, is_recent);
                 }
             }
             written.recorded = pending.spans;
@@ -250,6 +268,8 @@ impl Store {
             insert::parts(connection, of_sides)?;
             Ok(changed)
         })?;
+        // First, so that a reader who learns of a change also finds the trace.
+        self.awaited_roots.apply(roots, *next, steady_ns);
         self.change_log.record_changed(
             changed
                 .iter()
@@ -262,6 +282,13 @@ impl Store {
         self.external_version
             .fetch_add(changes_external.into(), Ordering::Release);
         Ok(written)
+    }
+
+    /// Lists the traces whose root has not arrived in time. Returns the summaries of the newest ones that are cached.
+    pub(super) fn list_overdue(&self, steady_ns: u64) -> Vec<TraceSummary> {
+        let overdue = self.awaited_roots.take_overdue(steady_ns);
+        self.change_log.record_changed(overdue.iter().map(|(id, _)| *id));
+        newest_summaries(&self.active, &self.strings, &overdue)
     }
 
     /// Deletes a slice of the oldest traces, but never the newest trace. Returns true if any were deleted.
@@ -463,6 +490,15 @@ fn changed_summaries(open: &ActiveTraces, strings: &StringTable, changed: &[Trac
         })
         .collect();
     traces.sort_unstable();
+    newest_summaries(open, strings, &traces)
+}
+
+/// Returns the summaries of the last of these traces, which are sorted by their row ids.
+fn newest_summaries(
+    open: &ActiveTraces,
+    strings: &StringTable,
+    traces: &[(i64, TraceId)],
+) -> Vec<TraceSummary> {
     let newest = traces.len().saturating_sub(CHANGED_MAX);
     let show = |(_, trace_id): &(i64, TraceId)| {
         let trace = open.get(*trace_id)?;

@@ -1,5 +1,6 @@
 //! Tests of the trace store through its public API, with real files and the real writer.
 
+mod awaited_roots;
 mod blocks;
 mod edges;
 mod external_calls;

@@ -105,7 +105,8 @@ enum Wake {
     Flush(Flush),
     Span(Box<Span>),
     Batch(Vec<Span>),
-    /// There is more to delete, a trace or the cache may have expired, or a tail-sampling decision is due.
+    /// There is more to delete, a trace or the cache may have expired, a tail-sampling decision is due, or the
+    /// wait for a root is over.
     Timer,
 }
 
@@ -126,6 +127,8 @@ impl TraceWriter {
                 let pause = self.until_age_check().min(until_due.unwrap_or(AGE_CHECK_MAX));
                 let until_probe = self.store.until_probe().unwrap_or(AGE_CHECK_MAX);
                 let until_expiry = self.store.expire_cache().unwrap_or(AGE_CHECK_MAX);
+                let until_listed = self.store.awaited_roots.until_due(self.clock.steady_ns());
+                let pause = pause.min(until_listed.unwrap_or(AGE_CHECK_MAX));
                 pause.min(until_measured).min(until_probe).min(until_expiry)
             };
             match self.inputs.wake(&cancelled, pause).await {
@@ -152,6 +155,7 @@ impl TraceWriter {
                     }
                 }
             }
+            self.announce(self.store.list_overdue(self.clock.steady_ns()));
             self.store.probe_if_due();
             is_over = self.enforce_retention();
             if let Some(reply) = flushed {
@@ -231,7 +235,10 @@ impl TraceWriter {
             .export
             .get()
             .map(|subscription| (subscription, batch.clone()));
-        match self.store.write(&mut batch, self.clock.unix_ns()) {
+        match self
+            .store
+            .write(&mut batch, self.clock.unix_ns(), self.clock.steady_ns())
+        {
             Ok(written) => {
                 self.stats.exemplars.record(&batch);
                 self.stats.recorded.fetch_add(written.recorded, Ordering::Relaxed);
@@ -241,10 +248,7 @@ impl TraceWriter {
                 if let Some((subscription, copy)) = copy.filter(|_| written.recorded > 0) {
                     subscription.send(copy);
                 }
-                if !written.changed.is_empty() {
-                    // Fails if there are no subscribers.
-                    let _ = self.stats.summaries.send(written.changed.into());
-                }
+                self.announce(written.changed);
             }
             Err(error) => {
                 self.stats.dropped.fetch_add(span_count, Ordering::Relaxed);
@@ -253,6 +257,13 @@ impl TraceWriter {
         }
         if let Err(error) = self.store.checkpoint_if_due() {
             tracing::warn!(%error, "trace store checkpoint failed, its write-ahead log keeps growing");
+        }
+    }
+
+    fn announce(&self, summaries: Vec<TraceSummary>) {
+        if !summaries.is_empty() {
+            // Fails if there are no subscribers.
+            let _ = self.stats.summaries.send(summaries.into());
         }
     }
 

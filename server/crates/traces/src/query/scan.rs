@@ -196,7 +196,7 @@ impl Scan {
             ids: Some(ids.clone()),
             ..self.filter.clone()
         };
-        let rows = read::list(connection, &inner.strings, &filter).await?;
+        let rows = read::list(connection, &inner.strings, &inner.awaited_roots, &filter).await?;
         let found = self.search(inner, connection, &rows).await?;
 
         // A trace that has grown may no longer match.
@@ -217,7 +217,7 @@ impl Scan {
             after: Some(self.end()),
             ..self.filter.clone()
         };
-        let rows = read::list(connection, &inner.strings, &filter).await?;
+        let rows = read::list(connection, &inner.strings, &inner.awaited_roots, &filter).await?;
         let group = &rows[..group_len(&rows)];
         let found = self.search(inner, connection, group).await?;
 

@@ -44,7 +44,8 @@ pub(crate) struct Selection {
 
 impl Traces {
     /// Returns a page of traces, by default the latest arrivals first. In this order, new traces cause neither gaps nor
-    /// duplicates between pages. In the others, a trace that grows can move to an earlier page.
+    /// duplicates between pages. In the others, a trace that grows can move to an earlier page. A new trace is omitted
+    /// for a short time while its root is expected, and then takes the place of its first span.
     pub async fn list(&self, query: &TraceQuery) -> Result<TracePage, Error> {
         let inner = &self.0;
         let Selection { mut filter, spans } = inner.select(query)?;
@@ -57,7 +58,7 @@ impl Traces {
         let limit = filter.limit as usize;
         // One more than a page, to detect if there is a next page.
         filter.limit += 1;
-        let mut rows = read::list(&mut connection, &inner.strings, &filter)
+        let mut rows = read::list(&mut connection, &inner.strings, &inner.awaited_roots, &filter)
             .await
             .map_err(fault)?;
         let has_more = rows.len() > limit;

@@ -8,6 +8,7 @@ use cleave_protocol::{SpanId, TraceId};
 use sqlx::sqlite::{SqliteConnection, SqliteRow};
 use sqlx::{AssertSqlSafe, QueryBuilder, Row, Sqlite};
 
+use super::awaited_roots::AwaitedRoots;
 use super::insert::TRACE_COLUMNS;
 use super::outcome;
 use super::row::{corrupt_value, handler, span_id, trace_bytes, trace_id};
@@ -94,10 +95,11 @@ pub(crate) struct StoredTrace {
 
 /// Returns a page of traces. With strings in the filter, it reads `parts` in key order; otherwise `traces` by id or, for
 /// failed traces, the index `traces_failed`. Only the order of arrival can stop after a page: the others read the row of
-/// every trace that matches.
+/// every trace that matches. Traces that wait for their root are omitted.
 pub(crate) async fn list(
     connection: &mut SqliteConnection,
     strings: &StringTable,
+    awaited_roots: &AwaitedRoots,
     filter: &Filter,
 ) -> Result<Vec<StoredTrace>, sqlx::Error> {
     let mut parts = Vec::new();
@@ -140,6 +142,7 @@ pub(crate) async fn list(
                 .push(")"),
         };
     }
+    omit_awaited(&mut sql, awaited_roots);
     if let Some(ids) = &filter.ids {
         sql.push(format!(" AND {id} IN (SELECT value FROM json_each("))
             .push_bind(serde_json::Value::from(ids.as_slice()).to_string())
@@ -181,6 +184,17 @@ pub(crate) async fn list(
         .push_bind(filter.limit);
     let rows = sql.build().fetch_all(connection).await?;
     rows.iter().map(|row| trace_from_row(row, strings)).collect()
+}
+
+fn omit_awaited(sql: &mut QueryBuilder<Sqlite>, awaited_roots: &AwaitedRoots) {
+    let (end, omitted) = awaited_roots.unlisted();
+    // With the plus sign, SQLite does not seek to this bound in place of the cursor.
+    sql.push(" AND +t.id < ").push_bind(end);
+    if !omitted.is_empty() {
+        sql.push(" AND t.id NOT IN (SELECT value FROM json_each(")
+            .push_bind(serde_json::Value::from(omitted).to_string())
+            .push("))");
+    }
 }
 
 /// Returns one trace, using the index on its id.

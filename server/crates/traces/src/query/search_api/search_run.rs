@@ -70,7 +70,13 @@ impl<'a> SearchRun<'a> {
     pub(crate) async fn run(mut self, connection: &mut SqliteConnection) -> Result<TracePage, sqlx::Error> {
         let began = Instant::now();
         loop {
-            let rows = read::list(&mut *connection, &self.inner.strings, &self.filter).await?;
+            let rows = read::list(
+                &mut *connection,
+                &self.inner.strings,
+                &self.inner.awaited_roots,
+                &self.filter,
+            )
+            .await?;
             let is_last = rows.len() < self.filter.limit as usize;
             self.filter.limit = self.filter.limit.max(SCANNED_BY_ARRIVAL);
             let scanned = Instant::now();
