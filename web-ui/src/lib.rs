@@ -15,6 +15,7 @@
 #![forbid(unsafe_code)]
 
 pub mod activity;
+pub mod app_address;
 pub mod backlog;
 pub mod before_after;
 pub mod comparison;

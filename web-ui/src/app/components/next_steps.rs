@@ -4,26 +4,39 @@ use cleave_protocol::api::handlers::{NextStep, NextStepKind};
 use leptos::prelude::*;
 
 use super::{badges, prose};
-use crate::{deployment, headlines};
+use crate::app::live::live;
+use crate::app::optional::OptionalSignal;
+use crate::{app_address, deployment, headlines};
 
 /// Returns the steps, each with its code to copy.
 pub fn list(steps: &[NextStep]) -> AnyView {
     let origin = window().location().origin().unwrap_or_default();
-    let items: Vec<_> = steps.iter().map(|step| item(step, &origin)).collect();
-    (!items.is_empty())
+    let live = live();
+    let is_on_kubernetes = Memo::new(move |_| live.status.is_some_and(|status| status.is_on_kubernetes));
+    let has_steps = !steps.is_empty();
+    let steps = steps.to_vec();
+    let items = move || {
+        Vec::from_iter(
+            steps
+                .iter()
+                .map(|step| item(step, &origin, is_on_kubernetes.get())),
+        )
+    };
+    has_steps
         .then(|| view! { <ul class="next-steps">{items}</ul> })
         .into_any()
 }
 
-fn item(step: &NextStep, origin: &str) -> AnyView {
+fn item(step: &NextStep, origin: &str, is_on_kubernetes: bool) -> AnyView {
+    let step = if is_on_kubernetes { app_address::forwarded_step(step) } else { step.clone() };
     let (kind, copy) = match step.kind {
         NextStepKind::Open => ("open", "Copy the address"),
         NextStepKind::Command => ("command", "Copy the command"),
         NextStepKind::Configure => ("configure", "Copy the lines"),
         NextStepKind::Provide => ("provide", "Copy the text"),
     };
-    let code = deployment::step_code(step, origin).map(|code| {
-        let is_link = step.kind == NextStepKind::Open && code.starts_with("http");
+    let code = deployment::step_code(&step, origin).map(|code| {
+        let is_link = step.kind == NextStepKind::Open && code.starts_with("http") && !is_on_kubernetes;
         let shown = if is_link {
             view! { <a href=code.clone() target="_blank" rel="noopener">{code.clone()}</a> }.into_any()
         } else {

@@ -46,13 +46,14 @@ use self::traffic::Traffic;
 use super::handler::canary::Canaries;
 use crate::app::address::Address;
 use crate::app::components::first_handler::first_handler;
-use crate::app::components::{async_state, badges};
+use crate::app::components::{async_state, badges, prose};
 use crate::app::files::files;
 use crate::app::live::{FetchState, Live, follow, live, store_result};
 use crate::app::navigation::is_remote;
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::version::Version;
 use crate::app::{api, shell};
+use crate::app_address;
 use crate::format;
 use crate::headlines::{self, HealthIssue};
 use crate::map::history::{self, RequestShares};
@@ -335,7 +336,7 @@ fn layout_width(frame: f64) -> u32 {
     ((frame / WIDTH_STEP).floor() * WIDTH_STEP).clamp(200.0, 8_000.0) as u32
 }
 
-/// Returns the link to the application, if a handler serves HTTP.
+/// Returns the link to the application, if a handler serves HTTP. On Kubernetes, it returns the way to reach it.
 fn app_link(live: Live) -> AnyView {
     let serves = Memo::new(move |_| live.handlers.any_item(|handler| handler.http));
     let address = Memo::new(move |_| {
@@ -344,9 +345,14 @@ fn app_link(live: Live) -> AnyView {
             public.map_or_else(|| format!("http://{}/", status.ingress), |url| format!("{url}/"))
         })
     });
+    let is_on_kubernetes = Memo::new(move |_| live.status.is_some_and(|status| status.is_on_kubernetes));
     (move || {
         let address = address.get().filter(|_| serves.get())?;
-        Some(view! { <a class="btn small" data-action="open-app" href=address target="_blank" rel="noopener">"Open the app ↗"</a> })
+        if is_on_kubernetes.get() {
+            let hint = prose::with_code(&app_address::forward_hint());
+            return Some(view! { <span class="small soft" data-note="open-app">{hint}</span> }.into_any());
+        }
+        Some(view! { <a class="btn small" data-action="open-app" href=address target="_blank" rel="noopener">"Open the app ↗"</a> }.into_any())
     })
     .into_any()
 }
