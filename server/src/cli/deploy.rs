@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use clap::Args;
 use cleave_common::text::escape;
+use cleave_kubernetes::names::{DEFAULT_NAMESPACE, INGRESS_PORT, SERVICE, SERVICE_PORT};
 use cleave_node::folder::handler_name;
 use cleave_node::quoted;
 use cleave_protocol::HandlerName;
 use cleave_protocol::api::composition::DeployQuery;
 use cleave_protocol::api::deployment::{DeploymentQuery, WasmForm, rejected_handler};
 use cleave_protocol::api::endpoints;
-use cleave_protocol::api::handlers::{Handler, NextStepKind};
+use cleave_protocol::api::handlers::{Handler, NextStep, NextStepKind};
 use cleave_protocol::api::next_steps::describe_steps;
 use cleave_runtime::load_component::read_file;
 
@@ -183,7 +184,26 @@ fn steps_text(handler: &Handler, file: Option<&PathBuf>, server: &str) -> String
         let is_inner_call = handler.part_of.is_some() && step.kind == NextStepKind::Command;
         !is_inner_call && !handler.warnings.contains(&step.text)
     });
-    describe_steps(steps.chain(&of_parts), &option_for(server))
+    let forward = forward_step(&handler.next_steps);
+    describe_steps(steps.chain(&forward).chain(&of_parts), &option_for(server))
+}
+
+/// Says how to reach an address of the Service on Kubernetes, whose name only pods can resolve.
+fn forward_step(steps: &[NextStep]) -> Option<NextStep> {
+    let host = format!("://{SERVICE}/");
+    let opened = steps.iter().filter(|step| step.kind == NextStepKind::Open);
+    let url = opened
+        .filter_map(|step| step.code.as_ref())
+        .find(|url| url.contains(&host))?;
+
+    Some(NextStep {
+        kind: NextStepKind::Open,
+        text: format!(
+            "outside of the cluster, run `kubectl --namespace {DEFAULT_NAMESPACE} port-forward service/{SERVICE} \
+             {INGRESS_PORT}:{SERVICE_PORT}` with your namespace, then use"
+        ),
+        code: Some(url.replacen(&host, &format!("://127.0.0.1:{INGRESS_PORT}/"), 1)),
+    })
 }
 
 /// Reads the file of a component.
