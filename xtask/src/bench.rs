@@ -19,12 +19,13 @@ use crate::up::free_bytes;
 use crate::{command, needs, tracer_packages};
 
 /// Names of the benchmarks.
-const NAMES: [&str; 19] = [
+const NAMES: [&str; 20] = [
     CALIBRATION,
     CALLS,
     "cluster",
     COMPARE,
     HTTP,
+    INTERFACES,
     "isolation",
     "ladder",
     "moves",
@@ -46,6 +47,7 @@ const CALIBRATION: &str = "calibration";
 const CALLS: &str = "calls";
 const COMPARE: &str = "compare";
 const HTTP: &str = "http";
+const INTERFACES: &str = "interfaces";
 const QUEUE: &str = "queue";
 const RESILIENCE: &str = "resilience";
 const SQL: &str = "sql";
@@ -86,6 +88,10 @@ Names:
              five minutes). Time and lines of the shop's ranking (--only rank; about three minutes).
              Then how many of 40 intervals contain a planted cost, also beside a busy loop (--only
              planted; about ten minutes; needs `cargo xtask build` first)
+  interfaces CPU time per unit on a small and a tenfold input, each beside a native baseline: http,
+             public_json, public_grpc, websocket, state, sql, queue, deploy, search, and the API
+             requests of each page. Then the shop's memory a minute after an overload (memory).
+             About five minutes; needs `cargo xtask build` first
   isolation  p99 of a handler next to hostile handlers, compared with its p99 alone; time until
              endless loops are stopped (about a minute)
   ladder     Round trip and CPU time of a call over each transport: in process, through the wire
@@ -129,7 +135,7 @@ pub struct Options {
     #[arg(value_parser = PossibleValuesParser::new(NAMES), hide_possible_values = true)]
     name: String,
 
-    /// With `http`, `public`, `shop` and `ui`: server to measure, such as that of a package [default: a release build]
+    /// With `http`, `interfaces`, `public`, `shop` and `ui`: server to measure [default: a release build]
     #[arg(long, value_name = "FILE", value_parser = server::existing_file)]
     binary: Option<PathBuf>,
 
@@ -141,7 +147,8 @@ pub struct Options {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     minutes: Option<u32>,
 
-    /// With `calls`, `compare`, `http`, `predict`, `queue`, `resilience` and `ui`: only rows that begin with this
+    /// With `calls`, `compare`, `http`, `interfaces`, `predict`, `queue`, `resilience` and `ui`: only rows that
+    /// begin with this
     #[arg(long, value_name = "PREFIX")]
     only: Option<String>,
 
@@ -156,12 +163,14 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     server::check_c_compiler()?;
     if matches!(
         name,
-        CALIBRATION | COMPARE | "moves" | "predict" | "public" | RESILIENCE | "shop" | "ui"
+        CALIBRATION | COMPARE | INTERFACES | "moves" | "predict" | "public" | RESILIENCE | "shop" | "ui"
     ) && !project.components_dir().join("frontend.wasm").exists()
     {
         bail!("the shop's handlers are not built: run `cargo xtask build` first");
     }
-    if matches!(name, HTTP | SQL) && !project.components_dir().join("guests/http-fetch.wasm").exists() {
+    if matches!(name, HTTP | INTERFACES | SQL)
+        && !project.components_dir().join("guests/http-fetch.wasm").exists()
+    {
         bail!("the handler of this benchmark is not built: run `cargo xtask build --guests` first");
     }
     // The other benchmarks also run commands of the release build.
@@ -205,15 +214,15 @@ fn check_options(options: &Options) -> Result<()> {
     if options.only.is_some()
         && !matches!(
             name,
-            CALLS | COMPARE | HTTP | "predict" | QUEUE | RESILIENCE | "ui"
+            CALLS | COMPARE | HTTP | INTERFACES | "predict" | QUEUE | RESILIENCE | "ui"
         )
     {
         bail!(
-            "--only belongs to `{CALLS}`, `{COMPARE}`, `{HTTP}`, `predict`, `{QUEUE}`, `{RESILIENCE}` and `ui`, not to `{name}`"
+            "--only belongs to `{CALLS}`, `{COMPARE}`, `{HTTP}`, `{INTERFACES}`, `predict`, `{QUEUE}`, `{RESILIENCE}` and `ui`, not to `{name}`"
         );
     }
-    if options.binary.is_some() && !matches!(name, HTTP | "public" | "shop" | "ui") {
-        bail!("--binary belongs to `{HTTP}`, `public`, `shop` and `ui`, not to `{name}`");
+    if options.binary.is_some() && !matches!(name, HTTP | INTERFACES | "public" | "shop" | "ui") {
+        bail!("--binary belongs to `{HTTP}`, `{INTERFACES}`, `public`, `shop` and `ui`, not to `{name}`");
     }
     if options.waiting.is_some() && name != QUEUE {
         bail!("--waiting belongs to `{QUEUE}`, not to `{name}`");
@@ -230,7 +239,7 @@ fn arguments(options: &Options) -> Vec<String> {
             let minutes = options.minutes.unwrap_or(MINUTES);
             vec![repetitions.to_string(), minutes.to_string()]
         }
-        CALLS | COMPARE | HTTP | "predict" | RESILIENCE | "ui" => vec![only()],
+        CALLS | COMPARE | HTTP | INTERFACES | "predict" | RESILIENCE | "ui" => vec![only()],
         QUEUE => vec![only(), waiting_messages(options).to_string()],
         _ => Vec::new(),
     }

@@ -10,6 +10,7 @@ mod calls;
 mod cluster;
 mod compare;
 mod http;
+mod interfaces;
 mod isolation;
 mod placement;
 mod pods;
@@ -18,6 +19,7 @@ mod process;
 mod public;
 mod queue;
 mod record;
+mod request;
 mod resilience;
 mod shop;
 mod sql;
@@ -64,6 +66,11 @@ fn main() -> ExitCode {
         "cluster" => cluster::rows(&executor),
         "compare" => compare::rows(&executor, words.get(1).map_or("", String::as_str)),
         "http" => http::rows(words.get(1).map_or("", String::as_str)),
+        "interfaces" => interfaces::rows(&executor, words.get(1).map_or("", String::as_str)),
+        interfaces::native::SERVER => {
+            interfaces::native::run(&words[1..]);
+            return ExitCode::SUCCESS;
+        }
         "isolation" => isolation::rows(),
         "ladder" => transports::rows(&executor),
         "moves" => placement::rows(),
@@ -88,7 +95,7 @@ fn main() -> ExitCode {
         "wire" => wire::rows(&executor),
         other => {
             println!(
-                "benchmarks: unknown benchmark `{other}`; use one of calibration, calls, cluster, compare, http, isolation, ladder, moves, pods, predict, public, queue, record, resilience, shop, sql, traces, ui, wire"
+                "benchmarks: unknown benchmark `{other}`; use one of calibration, calls, cluster, compare, http, interfaces, isolation, ladder, moves, pods, predict, public, queue, record, resilience, shop, sql, traces, ui, wire"
             );
             return ExitCode::from(2);
         }

@@ -120,6 +120,12 @@ impl Process {
         self.ids().filter_map(cleave_os::process_cpu_seconds).sum::<f64>() * 1e9
     }
 
+    /// Returns the same with its children that have ended, such as compilers. Those count in ticks of the kernel.
+    pub fn total_cpu_ns(&self) -> f64 {
+        let ended = cleave_os::system().ended_children_cpu_seconds(self.child.id());
+        self.cpu_ns() + ended.expect("it runs") * 1e9
+    }
+
     /// Returns its process ID and those of its children.
     fn ids(&self) -> impl Iterator<Item = u32> {
         let own = self.child.id();
@@ -154,6 +160,12 @@ impl Process {
             .expect("it runs");
         bytes as f64 / 1e6
     }
+
+    /// Returns the proportional set size of these processes in MB.
+    pub fn proportional_mb(&self) -> f64 {
+        let bytes = self.ids().filter_map(|id| cleave_os::system().memory_bytes(id));
+        bytes.sum::<u64>() as f64 / 1e6
+    }
 }
 
 impl Drop for Process {
@@ -166,14 +178,37 @@ impl Drop for Process {
 pub fn copy_components(directory: &Path) {
     let folder = directory.join("data/handlers");
     std::fs::create_dir_all(&folder).expect("a folder for the handlers");
-    let components =
-        std::env::var_os("CLEAVE_COMPONENTS").expect("`cargo xtask bench` says where components are");
-    for entry in std::fs::read_dir(components).expect("built components").flatten() {
+    for entry in std::fs::read_dir(components())
+        .expect("built components")
+        .flatten()
+    {
         let file = entry.path();
         if file.extension().is_some_and(|extension| extension == "wasm") {
             std::fs::copy(&file, folder.join(entry.file_name())).expect("a copy");
         }
     }
+}
+
+/// Returns a built component, such as `guests/sql-client`.
+pub fn read_component(name: &str) -> Vec<u8> {
+    let file = components().join(format!("{name}.wasm"));
+    std::fs::read(&file).unwrap_or_else(|error| panic!("cannot read `{}`: {error}", file.display()))
+}
+
+fn components() -> PathBuf {
+    let folder = std::env::var_os("CLEAVE_COMPONENTS");
+    folder
+        .expect("`cargo xtask bench` says where components are")
+        .into()
+}
+
+/// Writes a file below a directory, with the folders that it needs.
+pub fn write_file(directory: &Path, path: &str, content: &[u8]) {
+    let path = directory.join(path);
+    let created = std::fs::create_dir_all(path.parent().expect("it is in the directory"));
+    created
+        .and_then(|()| std::fs::write(path, content))
+        .expect("the directory is writable");
 }
 
 /// Returns the path of another built program.

@@ -10,16 +10,12 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures_util::future::join_all;
-use http_body_util::{BodyExt as _, Full};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
 use prost::Message as _;
 use tokio::runtime::Runtime;
 
 use crate::process::{Process, copy_components};
+use crate::request::Request;
 use crate::table::{Bound, Row, measure_paired};
 use native::{GetProductRequest, GetProductResponse, ListProductsResponse};
 
@@ -36,9 +32,7 @@ const PREFIX_BYTES: usize = 5;
 /// A call that both servers get.
 struct Call {
     name: &'static str,
-    path: &'static str,
-    body: Bytes,
-    is_grpc: bool,
+    request: Request,
     /// Returns true if two responses have the same data.
     is_same: fn(&[u8], &[u8]) -> bool,
 }
@@ -48,10 +42,10 @@ pub fn rows(executor: &Runtime) -> Vec<Row> {
     let directory = tempfile::tempdir().expect("a directory for home");
     let cleave = cleave(directory.path());
     let compare = |call: &Call| {
-        let name = if call.is_grpc { native::TONIC } else { native::AXUM };
+        let name = if call.request.is_grpc() { native::TONIC } else { native::AXUM };
         let baseline = baseline(name);
-        let [own, other] =
-            [&cleave, &baseline].map(|server| executor.block_on(call.send(&call.client(), server)));
+        let [own, other] = [&cleave, &baseline]
+            .map(|server| executor.block_on(call.request.send(&call.request.client(), server.url(LISTENER))));
         assert!(
             (call.is_same)(&own, &other),
             "{}: {own:?}, but {other:?}",
@@ -76,39 +70,25 @@ fn calls() -> [Call; 4] {
     [
         Call {
             name: "grpc_get_vs_tonic",
-            path: native::GRPC_GET,
-            body: frame(&get.encode_to_vec()),
-            is_grpc: true,
+            request: Request::grpc(native::GRPC_GET, &get.encode_to_vec()),
             is_same: is_same_message::<GetProductResponse>,
         },
         Call {
             name: "grpc_list_vs_tonic",
-            path: native::GRPC_LIST,
-            body: frame(&[]),
-            is_grpc: true,
+            request: Request::grpc(native::GRPC_LIST, &[]),
             is_same: is_same_message::<ListProductsResponse>,
         },
         Call {
             name: "json_get_vs_axum",
-            path: native::JSON_GET,
-            body: serde_json::json!({ "id": PRODUCT }).to_string().into(),
-            is_grpc: false,
+            request: Request::json(native::JSON_GET, &serde_json::json!({ "id": PRODUCT })),
             is_same: is_same_json,
         },
         Call {
             name: "json_list_vs_axum",
-            path: native::JSON_LIST,
-            body: "{}".into(),
-            is_grpc: false,
+            request: Request::json(native::JSON_LIST, &serde_json::json!({})),
             is_same: is_same_json,
         },
     ]
-}
-
-fn frame(message: &[u8]) -> Bytes {
-    [&[0][..], &(message.len() as u32).to_be_bytes(), message]
-        .concat()
-        .into()
 }
 
 fn is_same_message<M: prost::Message + Default + PartialEq>(first: &[u8], second: &[u8]) -> bool {
@@ -122,43 +102,14 @@ fn is_same_json(first: &[u8], second: &[u8]) -> bool {
 }
 
 impl Call {
-    fn client(&self) -> Client<HttpConnector, Full<Bytes>> {
-        let mut connector = HttpConnector::new();
-        connector.set_nodelay(true);
-        Client::builder(TokioExecutor::new())
-            .http2_only(self.is_grpc)
-            .build(connector)
-    }
-
-    /// Sends the call, checks that it succeeds, and returns the body of the response.
-    async fn send(&self, client: &Client<HttpConnector, Full<Bytes>>, server: &Process) -> Bytes {
-        let request = http::Request::post([server.url(LISTENER).trim_end_matches('/'), self.path].concat());
-        let request = if self.is_grpc {
-            request
-                .header("content-type", "application/grpc")
-                .header("te", "trailers")
-        } else {
-            request.header("content-type", "application/json")
-        };
-        let request = request
-            .body(Full::new(self.body.clone()))
-            .expect("a valid request");
-        let (head, body) = client.request(request).await.expect("a response").into_parts();
-        let body = body.collect().await.expect("a complete response");
-        let status = body.trailers().and_then(|trailers| trailers.get("grpc-status"));
-        let is_ok = head.status == 200 && (!self.is_grpc || status.is_some_and(|code| code == "0"));
-        assert!(is_ok, "{}: {head:?}, {body:?}", self.name);
-        body.to_bytes()
-    }
-
     async fn count_per_cpu_second(&self, server: &Process) -> f64 {
-        let client = self.client();
+        let client = self.request.client();
         let before = server.cpu_ns();
         let end = Instant::now() + PERIOD;
         let callers = (0..CONCURRENT).map(|_| async {
             let mut calls = 0_u32;
             while Instant::now() < end {
-                self.send(&client, server).await;
+                self.request.send(&client, server.url(LISTENER)).await;
                 calls += 1;
             }
             calls

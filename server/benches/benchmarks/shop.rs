@@ -214,13 +214,28 @@ fn cost(processes: &[Process], load: Load) -> Cost {
 
 /// Sends a load, which the server must answer without an error.
 fn send(server: &Process, api: &str, load: Load) -> PlacementResult {
+    let rate = load.requests_per_s.to_string();
+    let duration = format!("{}s", load.seconds);
+    let side = run_load(
+        server,
+        api,
+        &["--users", USERS, "--rate", &rate, "--duration", &duration],
+    );
+    assert_eq!(
+        side.errors, 0,
+        "every request is answered: {:?}",
+        side.errors_by_kind
+    );
+    side
+}
+
+/// Runs `cleave load` with these further arguments against a shop.
+pub fn run_load(server: &Process, api: &str, arguments: &[&str]) -> PlacementResult {
     let report = tempfile::NamedTempFile::new().expect("a file for the report");
     // Output and exit code of the load generator do not matter here.
     Command::new(program("cleave"))
         .args(["load", "--target", server.url(LISTENER), "--server", api])
-        .args(["--users", USERS])
-        .args(["--rate", &load.requests_per_s.to_string()])
-        .args(["--duration", &format!("{}s", load.seconds)])
+        .args(arguments)
         .args(["--warmup", "0s", "--seed", "7", "--no-save", "--json"])
         .arg(report.path())
         .stdout(Stdio::null())
@@ -229,13 +244,7 @@ fn send(server: &Process, api: &str, load: Load) -> PlacementResult {
         .expect("the load runs");
     let report = std::fs::read_to_string(report.path()).expect("the load's report");
     let mut report: Report = serde_json::from_str(&report).expect("a report");
-    let side = report.placements.pop().expect("one side");
-    assert_eq!(
-        side.errors, 0,
-        "every request is answered: {:?}",
-        side.errors_by_kind
-    );
-    side
+    report.placements.pop().expect("one side")
 }
 
 /// Returns the resident memory of the idle server, in MB.

@@ -12,7 +12,7 @@ use cleave_queue_engines::conformance::servers::{self, Program};
 use sqlx::{Connection as _, PgConnection, PgPool, SqliteConnection, SqlitePool};
 use tokio::runtime::Runtime;
 
-use crate::process::Process;
+use crate::process::{Process, read_component, write_file};
 use crate::table::{Bound, Row, measure_paired};
 use crate::wire::cpu_seconds;
 
@@ -22,12 +22,12 @@ const ROUNDS: usize = 9;
 const QUERIES: u32 = 4_000;
 const QUERY: &str = "SELECT id, name, price FROM items WHERE id = $1";
 const KEY: i64 = 500;
-const MIGRATION: &str = "
+pub const MIGRATION: &str = "
     CREATE TABLE items (id bigint PRIMARY KEY, name text NOT NULL, price bigint NOT NULL);
     INSERT INTO items WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1000)
         SELECT i, 'item number ' || i, i FROM n";
 
-type Item = (i64, String, i64);
+pub type Item = (i64, String, i64);
 
 /// Measures one kind of database with its types of connection and pool. Returns the rows with these two names.
 macro_rules! compare {
@@ -88,10 +88,7 @@ pub fn rows(executor: &Runtime) -> Vec<Row> {
 
 /// Starts Cleave with the guest `sql-client`, and returns when that serves.
 fn start(directory: &Path, url: Option<&str>) -> Process {
-    let components =
-        std::env::var_os("CLEAVE_COMPONENTS").expect("`cargo xtask bench` says where components are");
-    let component =
-        std::fs::read(Path::new(&components).join("guests/sql-client.wasm")).expect("the component");
+    let component = read_component("guests/sql-client");
     let server = url.map_or_else(String::new, |url| format!("url = \"{url}\"\nprivileged = true"));
     let rules = format!(
         "[ingress]\nroot = \"client\"\ntimeout = \"60s\"\n[traces]\nsampling = \"off\"\n\
@@ -103,11 +100,7 @@ fn start(directory: &Path, url: Option<&str>) -> Process {
         ("migrations/1_items.sql", MIGRATION.as_bytes()),
         ("cleave.toml", rules.as_bytes()),
     ] {
-        let path = directory.join(path);
-        let created = std::fs::create_dir_all(path.parent().expect("it is in the directory"));
-        created
-            .and_then(|()| std::fs::write(path, content))
-            .expect("the directory is writable");
+        write_file(directory, path, content);
     }
     let cleave = Process::cleave(directory, &["ingress"]);
     let serves = (0..600).any(|_| {

@@ -6,7 +6,7 @@
 mod frames;
 mod gossip;
 mod page_load;
-mod seed;
+pub mod seed;
 mod tail;
 mod watching;
 

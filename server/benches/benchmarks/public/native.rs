@@ -153,15 +153,20 @@ impl Service<http::Request<Body>> for CatalogServer {
     }
 }
 
-/// Prints the address of a server, and runs it until standard input closes.
+/// Runs the server with this name.
 pub fn run(name: &str) {
+    run_until_input_closes(async |listener| serve(name, listener).await);
+}
+
+/// Prints the address of a server, and runs it until standard input closes.
+pub fn run_until_input_closes(server: impl AsyncFnOnce(TcpListener)) {
     let executor = tokio::runtime::Runtime::new().expect("the async runtime starts");
     executor.block_on(async {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         println!("{}", listener.local_addr().expect("its address"));
         let mut input = tokio::io::stdin();
         tokio::select! {
-            () = serve(name, listener) => {}
+            () = server(listener) => {}
             _ = input.read_u8() => {}
         }
     });

@@ -28,21 +28,29 @@ const CLOSE_WITHIN: Duration = Duration::from_secs(60);
 
 /// Fills the store of a data directory.
 pub async fn fill(data: &Path) {
+    let now_ns = Clock::system().unix_ns();
+    with_store(data, async |traces| {
+        for (trace, count, percent) in [
+            (SMALL, 10_000, 100),
+            (LARGE, 1_000_000, 100),
+            (PAIR[0], 100_000, 100),
+            (PAIR[1], 100_000, 112),
+        ] {
+            write(traces, trace, count, (now_ns, percent)).await;
+        }
+    })
+    .await;
+}
+
+/// Opens the store of a data directory, lets `add` write to it, and closes it.
+pub async fn with_store(data: &Path, add: impl AsyncFnOnce(&Traces)) {
     std::fs::create_dir_all(data).expect("a folder for the store");
     let (recorder, ended) = Recorder::channel(NodeName::home(), Clock::system());
     let tasks = Tasks::new();
     let file = TraceFile::open(&data.join("traces.db")).await;
     let file = file.expect("a fresh store opens");
     let traces = Traces::start(file, Retention::default(), Arc::clone(&recorder), ended, &tasks);
-    let now_ns = recorder.clock().unix_ns();
-    for (trace, count, percent) in [
-        (SMALL, 10_000, 100),
-        (LARGE, 1_000_000, 100),
-        (PAIR[0], 100_000, 100),
-        (PAIR[1], 100_000, 112),
-    ] {
-        write(&traces, trace, count, (now_ns, percent)).await;
-    }
+    add(&traces).await;
     drop(traces);
     tasks.cancel();
     let ended = tasks.drain(CLOSE_WITHIN).await;
