@@ -15,5 +15,3 @@ pub mod scale;
 pub mod shared_tables;
 pub mod sizes;
 pub mod threshold;
-
-pub use cleave_load_analysis::ranking;

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use cleave_common::statistics::OBSERVATIONS_MIN;
 use cleave_load_analysis::candidates::{self, CUTS_MAX};
+use cleave_load_analysis::ranking::{Ranking, left_out};
 use cleave_load_analysis::survey::{Handlers, Survey};
 use cleave_load_generator::progress::Event;
 use cleave_load_model::pace;
@@ -31,7 +32,6 @@ use crate::node::lease::Lease;
 use crate::node::side::Side;
 use crate::node::sides::Sides;
 use crate::reports::plan::FaultPlan;
-use crate::reports::ranking::{Ranking, left_out};
 use crate::reports::report::Report;
 
 /// Smallest and largest number of times that each operation is traced.

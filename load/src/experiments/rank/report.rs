@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 
 use cleave_common::statistics::{Difference, LOOKS_MAX, Test, Verdict};
+use cleave_load_analysis::ranking::{
+    Obstacle, ObstacleKind, OperationChange, RankedCut, Ranking, SharedState,
+};
 use cleave_load_analysis::shares::narrow_intervals;
 use cleave_load_analysis::statements::TracedStatements;
 use cleave_load_generator::progress::Event;
@@ -17,7 +20,6 @@ use super::{Run, stopping};
 use crate::experiments::verify::contracts::calls_without_error_type;
 use crate::node::edges;
 use crate::reports::plan::{Measurement, RankingPlan, RunPlan};
-use crate::reports::ranking::{Obstacle, ObstacleKind, OperationChange, RankedCut, Ranking, SharedState};
 use crate::reports::report::{ComparedOperation, Comparison, PlacementResult, Report};
 
 /// Number of the last rounds whose traces are read.

@@ -1,9 +1,8 @@
 //! Says whether more precision could still change the verdict of a ranking. Pure.
 
+use cleave_load_analysis::ranking::{RankedCut, Ranking};
 use cleave_load_analysis::verdict::Decision;
 use cleave_protocol::Cut;
-
-use crate::reports::ranking::{RankedCut, Ranking};
 
 /// Returns true if the verdict is decided, and stays the same with the chosen cut at the bad end of its intervals and all
 /// others at their good end. `share_errors` has half the interval of the CPU share of each cut, in their order.

@@ -5,11 +5,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Barrier;
 
+use cleave_load_analysis::ranking::Ranking;
+
 use super::*;
 use crate::reports::diff::RunDiff;
 use crate::reports::experiment::Experiment;
 use crate::reports::faults::{FaultReport, Impact};
-use crate::reports::ranking::Ranking;
 use crate::reports::report::Report;
 use crate::reports::report::tests::comparison;
 

@@ -1,13 +1,13 @@
 //! Describes the N+1 patterns of a run: the costliest in a sentence, and all of them in a table.
 
 use cleave_load_analysis::loops::{Loop, Repeated};
+use cleave_load_analysis::ranking::Ranking;
 use cleave_load_analysis::statements::LOOP_MIN;
 use cleave_protocol::HandlerName;
 use cleave_report::document::{Section, Table};
 use cleave_report::format;
 
 use super::{PlacementResult, Report};
-use crate::reports::ranking::Ranking;
 
 /// Most characters of a statement in a table and in a sentence. JSON has all.
 const TABLE_CHARS_MAX: usize = 400;

@@ -5,6 +5,7 @@
 
 mod tables;
 
+use cleave_load_analysis::ranking::{RankedCut, Ranking, SharedState, left_out};
 use cleave_load_analysis::verdict::words::{rule, share_text};
 use cleave_protocol::HandlerName;
 use cleave_report::document::{Cell, Document, Section, SideEdge, SidePicture, Tone};
@@ -12,7 +13,6 @@ use cleave_report::format::{self, list, whole_percent};
 
 use super::{PlacementResult, Report, edges, loops, quality};
 use crate::reports::faults::FaultReport;
-use crate::reports::ranking::{RankedCut, Ranking, SharedState, left_out};
 use crate::reports::sizes::{Sizes, rate};
 
 const TERMS: &str = "Cleave runs the same modules, called handlers, in one process (the monolith) or in several. A cut is \

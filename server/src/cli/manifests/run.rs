@@ -167,7 +167,6 @@ fn at_rate_of_run(report: &Report, side: &Side) -> Vec<ServiceSize> {
 
 #[cfg(test)]
 mod tests {
-    use cleave_load::reports::ranking::Ranking;
     use cleave_protocol::api::placement::Mode;
 
     use super::*;
@@ -243,7 +242,7 @@ mod tests {
     #[test]
     fn run_without_a_choice_is_refused() {
         let stopped = Report {
-            ranking: Some(Box::new(Ranking::default())),
+            ranking: Some(Box::default()),
             ..Report::default()
         };
         for (report, reason) in [

@@ -1,11 +1,10 @@
 //! The tables of a ranking: all cuts, the reason for the place of each, and the operations of the best one.
 
+use cleave_load_analysis::ranking::{RankedCut, Ranking};
 use cleave_load_analysis::verdict::words::{percent_bound, share_text};
 use cleave_load_analysis::verdict::{Change, Judgement, Standing};
 use cleave_report::document::{Cell, Section, Table, Tone};
 use cleave_report::format::{self, MeasuredChange, whole_percent};
-
-use crate::reports::ranking::{RankedCut, Ranking};
 
 const UNKNOWN: &str = "not known";
 const CUT: (&str, &str) = (

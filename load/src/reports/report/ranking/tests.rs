@@ -1,6 +1,8 @@
 //! The screen and the page of a ranking with known figures.
 
 use cleave_load_analysis::loops::CallLoop;
+use cleave_load_analysis::ranking::OperationChange;
+use cleave_load_analysis::ranking::left_out::LeftOut;
 use cleave_load_analysis::test_traces::{names, sequential_loop};
 use cleave_load_analysis::verdict::Change;
 use cleave_protocol::api::placement::Placement;
@@ -8,8 +10,6 @@ use cleave_protocol::api::placement::Placement;
 use super::*;
 use crate::reports::changed_answers::ChangedAnswers;
 use crate::reports::faults::{Busy, BusyOutcome, BusySide, FaultKind, Impact};
-use crate::reports::ranking::OperationChange;
-use crate::reports::ranking::left_out::LeftOut;
 use crate::reports::report::tests::comparison;
 use crate::reports::sizes::{ServiceSize, ServiceUsage};
 
