@@ -18,6 +18,7 @@ use cleave_load_analysis::ranking::{Ranking, left_out};
 use cleave_load_analysis::survey::{Handlers, Survey};
 use cleave_load_generator::progress::Event;
 use cleave_load_model::pace;
+use cleave_protocol::api::handlers::Handler;
 use cleave_protocol::api::placement::{Mode, Placement};
 use cleave_protocol::control::InstancePolicy;
 use cleave_protocol::{Cut, HandlerName};
@@ -28,6 +29,7 @@ use crate::experiments::driver::Driver;
 use crate::experiments::focus::NotReached;
 use crate::experiments::run::{Options, mark_stopped};
 use crate::experiments::{traced_trials, warm_up};
+use crate::node::api::serving_names;
 use crate::node::lease::Lease;
 use crate::node::side::Side;
 use crate::node::sides::Sides;
@@ -80,10 +82,8 @@ pub async fn run(rank: &Rank, lease: &Lease) -> anyhow::Result<Report> {
         "--rank chooses its cuts from traces, and the node records none; turn on `sampling` in [traces], or measure \
          one cut with --split alone"
     );
-    let deployed = driver
-        .api
-        .serving_handlers(&Cut::handlers_of(&rank.typed))
-        .await?;
+    let handlers = driver.api.handlers().await.context("list the handlers")?;
+    let deployed = serving_names(&handlers, &Cut::handlers_of(&rank.typed))?;
 
     // The threads of all sides divide the users, whose setup must precede the first side.
     let users = rank.options.users + driver.threads * (CUTS_MAX + 1);
@@ -91,7 +91,7 @@ pub async fn run(rank: &Rank, lease: &Lease) -> anyhow::Result<Report> {
     let end = Instant::now() + rank.budget;
 
     let mix = samples::mix(&rank.options.scenario);
-    let survey = survey_monolith(rank, &driver, &mix, lease).await?;
+    let survey = survey_monolith(rank, &driver, &handlers, &mix, lease).await?;
     let cuts = rank.choose_cuts(&survey, &deployed)?;
     let cut_sides = cuts.iter().map(|cut| rank.side_of(cut));
     let sides: Vec<Side> = [rank.base.clone()].into_iter().chain(cut_sides).collect();
@@ -144,6 +144,7 @@ pub async fn run(rank: &Rank, lease: &Lease) -> anyhow::Result<Report> {
 async fn survey_monolith(
     rank: &Rank,
     driver: &Driver<'_>,
+    handlers: &[Handler],
     mix: &[f64],
     lease: &Lease,
 ) -> anyhow::Result<Survey> {
@@ -159,9 +160,10 @@ async fn survey_monolith(
     let trials = driver.stop.or_stopped(tracing).await.context(STOPPED)??;
 
     let mut survey = Survey::new(mix, &trials);
-    let handlers = driver.api.handlers().await?.into_iter();
-    let fresh = handlers.filter(|handler| handler.policy == Some(InstancePolicy::Fresh));
-    survey.fresh = fresh.map(|handler| handler.name).collect();
+    let fresh = handlers
+        .iter()
+        .filter(|handler| handler.policy == Some(InstancePolicy::Fresh));
+    survey.fresh = fresh.map(|handler| handler.name.clone()).collect();
 
     ensure!(
         !survey.reached().is_empty(),

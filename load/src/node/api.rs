@@ -13,7 +13,7 @@ use cleave_load_model::scenario::Scenario;
 use cleave_protocol::api::edge_costs::EdgeCosts;
 use cleave_protocol::api::endpoint::Endpoint;
 use cleave_protocol::api::faults::HandlerFault;
-use cleave_protocol::api::handlers::HandlerState;
+use cleave_protocol::api::handlers::{Handler, HandlerState};
 use cleave_protocol::api::load_requests::{Proposal, ProposalsQuery, SecretSearch};
 use cleave_protocol::api::placement::PlacementStatus;
 use cleave_protocol::api::{Status, endpoints};
@@ -65,17 +65,8 @@ impl Api {
 
     /// Returns the names of the serving handlers. Fails if one of `named` is not among them.
     pub async fn serving_handlers(&self, named: &[HandlerName]) -> anyhow::Result<Vec<HandlerName>> {
-        let mut handlers = self.handlers().await.context("list the handlers")?;
-        handlers.retain(|handler| handler.state == HandlerState::Serving);
-        let serving = Vec::from_iter(handlers.into_iter().map(|handler| handler.name));
-
-        let Some(unknown) = named.iter().find(|name| !serving.contains(name)) else {
-            return Ok(serving);
-        };
-        match suggest(unknown.as_str(), serving.iter().map(HandlerName::as_str)) {
-            Some(near) => bail!("no handler `{unknown}` is serving; did you mean `{near}`?"),
-            None => bail!("no handler `{unknown}` is serving; see `cleave handler ls`"),
-        }
+        let handlers = self.handlers().await.context("list the handlers")?;
+        serving_names(&handlers, named)
     }
 
     /// Gives the `call` steps of a scenario their tokens. `target` gets these, so it must be this node.
@@ -138,5 +129,21 @@ impl Api {
     /// Returns the desired and the actual placement.
     pub async fn placement(&self) -> anyhow::Result<PlacementStatus> {
         self.fetch(&endpoints::PLACEMENT).await
+    }
+}
+
+/// Does the work of [`Api::serving_handlers`] for a caller that needs more of the handlers than their names.
+pub(crate) fn serving_names(handlers: &[Handler], named: &[HandlerName]) -> anyhow::Result<Vec<HandlerName>> {
+    let serving = handlers
+        .iter()
+        .filter(|handler| handler.state == HandlerState::Serving);
+    let serving = Vec::from_iter(serving.map(|handler| handler.name.clone()));
+
+    let Some(unknown) = named.iter().find(|name| !serving.contains(name)) else {
+        return Ok(serving);
+    };
+    match suggest(unknown.as_str(), serving.iter().map(HandlerName::as_str)) {
+        Some(near) => bail!("no handler `{unknown}` is serving; did you mean `{near}`?"),
+        None => bail!("no handler `{unknown}` is serving; see `cleave handler ls`"),
     }
 }
