@@ -9,13 +9,6 @@ use serde::{Deserialize, Serialize};
 use crate::candidates::CUTS_MAX;
 use crate::survey::Handlers;
 
-// Stored runs have these texts, so a changed one would lose its remedy there.
-const NOT_REACHED: &str = "no request reaches it";
-const ONLY_HANDLER: &str = "it is the only handler";
-const BOUND: &str = "its calls cannot leave the process";
-const SAME_SPLIT: &str = "a measured cut gives the same split";
-const TOO_MANY: &str = "a ranking measures at most eight cuts";
-
 /// Most handlers that a sentence names. More would not fit on one screen.
 const NAMED_MAX: usize = 8;
 
@@ -23,14 +16,69 @@ const NAMED_MAX: usize = 8;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeftOut {
     pub handler: HandlerName,
-    /// A clause such as "no request reaches it".
-    pub reason: String,
+    pub reason: Reason,
+}
+
+/// Why a handler is in no measured cut. It is serialized as its clause.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+pub enum Reason {
+    NotReached,
+    OnlyHandler,
+    Bound,
+    SameSplit,
+    TooMany,
+    /// The clause of a run that another version has stored.
+    Other(String),
 }
 
 impl LeftOut {
     /// Returns true if nothing is known about the handler. Beyond the limit of cuts, traces have shown a smaller gain.
     pub(super) fn is_unreached(&self) -> bool {
-        self.reason == NOT_REACHED
+        self.reason == Reason::NotReached
+    }
+}
+
+impl Reason {
+    /// Returns the clause for one handler. Stored runs have these texts, so a changed one would lose its remedy there.
+    pub fn as_str(&self) -> &str {
+        match self {
+            Self::NotReached => "no request reaches it",
+            Self::OnlyHandler => "it is the only handler",
+            Self::Bound => "its calls cannot leave the process",
+            Self::SameSplit => "a measured cut gives the same split",
+            Self::TooMany => "a ranking measures at most eight cuts",
+            Self::Other(clause) => clause,
+        }
+    }
+
+    /// Returns the clause in the number of its handlers.
+    fn clause(&self, handlers: &[&HandlerName]) -> &str {
+        match self {
+            Self::NotReached if handlers.len() > 1 => "no request reaches them",
+            Self::Bound if handlers.len() > 1 => "their calls cannot leave the process",
+            _ => self.as_str(),
+        }
+    }
+}
+
+impl From<String> for Reason {
+    fn from(clause: String) -> Self {
+        let known = [
+            Self::NotReached,
+            Self::OnlyHandler,
+            Self::Bound,
+            Self::SameSplit,
+            Self::TooMany,
+        ];
+        let found = known.into_iter().find(|reason| reason.as_str() == clause);
+        found.unwrap_or(Self::Other(clause))
+    }
+}
+
+impl From<Reason> for String {
+    fn from(reason: Reason) -> Self {
+        reason.as_str().to_owned()
     }
 }
 
@@ -45,12 +93,12 @@ pub fn find(reached: &Handlers, deployed: &[HandlerName], cuts: &[Cut]) -> Vec<L
         cuts.iter().any(moves_all_others)
     };
     let reason = |handler: &HandlerName| match cuts {
-        _ if !reached.contains(handler) => NOT_REACHED,
-        [] if deployed.len() == 1 => ONLY_HANDLER,
-        [] => BOUND,
+        _ if !reached.contains(handler) => Reason::NotReached,
+        [] if deployed.len() == 1 => Reason::OnlyHandler,
+        [] => Reason::Bound,
         // Below the limit, a candidate is dropped only for another name of its split.
-        _ if cuts.len() < CUTS_MAX || stays_alone(handler) => SAME_SPLIT,
-        _ => TOO_MANY,
+        _ if cuts.len() < CUTS_MAX || stays_alone(handler) => Reason::SameSplit,
+        _ => Reason::TooMany,
     };
 
     let measured = Cut::handlers_of(cuts);
@@ -58,7 +106,7 @@ pub fn find(reached: &Handlers, deployed: &[HandlerName], cuts: &[Cut]) -> Vec<L
     others
         .map(|handler| LeftOut {
             handler: handler.clone(),
-            reason: reason(handler).to_owned(),
+            reason: reason(handler),
         })
         .collect()
 }
@@ -67,16 +115,15 @@ pub fn find(reached: &Handlers, deployed: &[HandlerName], cuts: &[Cut]) -> Vec<L
 pub fn not_judged(left_out: &[LeftOut]) -> Option<String> {
     let mut groups = by_reason(left_out);
     // A measured cut or the traces have judged these.
-    groups.remove(SAME_SPLIT);
-    groups.remove(TOO_MANY);
+    groups.retain(|(reason, _)| !matches!(reason, Reason::SameSplit | Reason::TooMany));
 
     let sentences = groups.iter().map(|(reason, handlers)| {
         let sentence = format!(
             "Not judged: {}, because {}.",
             some_of(handlers),
-            clause(reason, handlers)
+            reason.clause(handlers)
         );
-        if *reason == NOT_REACHED {
+        if matches!(reason, Reason::NotReached) {
             format!("{sentence} Add requests that do (--scenario).")
         } else {
             sentence
@@ -89,26 +136,20 @@ pub fn not_judged(left_out: &[LeftOut]) -> Option<String> {
 pub fn complete_list(left_out: &[LeftOut]) -> Option<String> {
     let groups: Vec<String> = by_reason(left_out)
         .iter()
-        .map(|(reason, handlers)| format!("{} ({})", list(handlers), clause(reason, handlers)))
+        .map(|(reason, handlers)| format!("{} ({})", list(handlers), reason.clause(handlers)))
         .collect();
     (!groups.is_empty()).then(|| format!("In no measured cut: {}.", groups.join("; ")))
 }
 
-fn by_reason(left_out: &[LeftOut]) -> BTreeMap<&str, Vec<&HandlerName>> {
-    let mut groups: BTreeMap<&str, Vec<&HandlerName>> = BTreeMap::new();
-    for left in left_out {
-        groups.entry(&left.reason).or_default().push(&left.handler);
+/// Returns the handlers of each reason, in the alphabetical order of the clauses.
+fn by_reason(left_out: &[LeftOut]) -> Vec<(&Reason, Vec<&HandlerName>)> {
+    let mut groups: BTreeMap<&str, (&Reason, Vec<&HandlerName>)> = BTreeMap::new();
+    for LeftOut { handler, reason } in left_out {
+        let group = groups.entry(reason.as_str());
+        let (_, handlers) = group.or_insert_with(|| (reason, Vec::new()));
+        handlers.push(handler);
     }
-    groups
-}
-
-/// Returns the reason in the number of its handlers.
-fn clause<'r>(reason: &'r str, handlers: &[&HandlerName]) -> &'r str {
-    match reason {
-        NOT_REACHED if handlers.len() > 1 => "no request reaches them",
-        BOUND if handlers.len() > 1 => "their calls cannot leave the process",
-        _ => reason,
-    }
+    groups.into_values().collect()
 }
 
 fn some_of(handlers: &[&HandlerName]) -> String {
@@ -127,6 +168,21 @@ mod tests {
     fn left_out(reached: &str, deployed: &str, cuts: &str) -> Vec<LeftOut> {
         let cuts: Vec<Cut> = cuts.split_whitespace().map(|cut| cut.parse().unwrap()).collect();
         find(&Handlers::from_iter(names(reached)), &names(deployed), &cuts)
+    }
+
+    #[test]
+    fn stored_clause_keeps_its_reason_and_its_text() {
+        for (clause, reason) in [
+            ("no request reaches it", Reason::NotReached),
+            ("it is the only handler", Reason::OnlyHandler),
+            ("its calls cannot leave the process", Reason::Bound),
+            ("a measured cut gives the same split", Reason::SameSplit),
+            ("a ranking measures at most eight cuts", Reason::TooMany),
+            ("it is new", Reason::Other("it is new".to_owned())),
+        ] {
+            assert_eq!(Reason::from(clause.to_owned()), reason);
+            assert_eq!(String::from(reason), clause);
+        }
     }
 
     #[test]

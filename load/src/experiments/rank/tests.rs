@@ -32,7 +32,9 @@ fn only_handler_is_no_cut() {
     let (survey, deployed) = (survey(&[]), names("web"));
     assert_eq!(rank(&[]).choose_cuts(&survey, &deployed).unwrap(), []);
     assert_eq!(
-        left_out::find(&survey.reached(), &deployed, &[])[0].reason,
+        left_out::find(&survey.reached(), &deployed, &[])[0]
+            .reason
+            .as_str(),
         "it is the only handler"
     );
 }

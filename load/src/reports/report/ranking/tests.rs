@@ -461,7 +461,7 @@ fn ranking_without_cuts_says_why_no_handler_could_move() {
     let mut ranking = Ranking {
         left_out: vec![LeftOut {
             handler: "web".parse().unwrap(),
-            reason: "it is the entry point".to_owned(),
+            reason: "it is the entry point".to_owned().into(),
         }],
         ..Ranking::default()
     };
