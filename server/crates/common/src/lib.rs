@@ -26,6 +26,7 @@ pub mod document;
 pub mod environment;
 pub mod error_chain;
 pub mod file_head;
+mod handoff;
 pub mod histogram;
 pub mod important;
 pub mod loopback;

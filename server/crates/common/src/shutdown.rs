@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
-use crate::api_cpu;
+use crate::{api_cpu, handoff};
 
 /// The tasks of one part of a node. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -68,15 +68,32 @@ impl Tasks {
         name: &'static str,
         task: BoxFuture<'static, T>,
     ) -> JoinHandle<Option<T>> {
+        tokio::spawn(self.supervise(name, task))
+    }
+
+    /// Like [`Self::spawn`], for the tasks that a request passes. One that is woken by another runs on the same thread,
+    /// right after it.
+    #[expect(clippy::disallowed_methods, reason = "the one place that starts tasks")]
+    pub fn spawn_with_handoff(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        let task = self.supervise(name, task.boxed()).map(drop);
+        tokio::spawn(handoff::run(task.boxed()));
+    }
+
+    /// Counts a task until it ends, and logs its panic.
+    fn supervise<T: Send + 'static>(
+        &self,
+        name: &'static str,
+        task: BoxFuture<'static, T>,
+    ) -> impl Future<Output = Option<T>> + Send + use<T> {
         let guard = TaskGuard::new(self.running.counter(name));
         let task = if self.is_for_api { api_cpu::count(task).boxed() } else { task };
-        tokio::spawn(AssertUnwindSafe(task).catch_unwind().map(move |outcome| {
+        AssertUnwindSafe(task).catch_unwind().map(move |outcome| {
             if outcome.is_err() {
                 tracing::error!(task.name = name, "task `{name}` panicked");
             }
             drop(guard);
             outcome.ok()
-        }))
+        })
     }
 
     /// Requests that every task ends.

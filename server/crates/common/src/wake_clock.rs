@@ -1,13 +1,10 @@
 //! `WakeClock`: tells when the task of a connection was woken, which is when its request arrived.
 //!
 //! If all threads are busy, requests wait in the queue of the scheduler, where no other code can see them.
-//!
-//! A connection often wakes its own task: hyper does so for each request with a body, and the multiplexer for each call.
-//! The scheduler would wake another thread for that, so such a wake is answered here with another poll.
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Wake, Waker};
 use std::time::Instant;
 
 use futures_util::task::AtomicWaker;
@@ -17,21 +14,17 @@ use parking_lot::Mutex;
 #[derive(Debug, Default)]
 pub struct WakeClock {
     task: AtomicWaker,
-    state: Mutex<State>,
+    wakes: Mutex<Wakes>,
 }
 
-#[derive(Debug, Clone, Copy)]
-enum State {
-    /// With the first wake since the last poll.
-    Waiting(Option<Instant>),
-    /// With the wake that has caused the poll.
-    Polling { since: Option<Instant>, is_woken: bool },
-}
-
-impl Default for State {
-    fn default() -> Self {
-        Self::Waiting(None)
-    }
+#[derive(Debug, Default)]
+struct Wakes {
+    /// The wake that has caused the last poll.
+    polled: Option<Instant>,
+    /// The first wake since then.
+    next: Option<Instant>,
+    /// True if `next` is that of the last poll again.
+    is_repeated: bool,
 }
 
 impl WakeClock {
@@ -40,34 +33,31 @@ impl WakeClock {
         let waker = Waker::from(Arc::clone(self));
         std::future::poll_fn(|context| {
             self.task.register(context.waker());
-            // More polls would be unfair to other tasks.
-            for _ in 0..2 {
-                self.begin_poll();
-                let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
-                let state = std::mem::take(&mut *self.state.lock());
-                if polled.is_ready() || !matches!(state, State::Polling { is_woken: true, .. }) {
-                    return polled;
-                }
-            }
-            waker.wake_by_ref();
-            Poll::Pending
+            self.begin_poll();
+            let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
+            self.end_poll();
+            polled
         })
         .await
     }
 
     /// Returns the arrival of a request that is read now.
     pub fn arrival(&self) -> Instant {
-        let (State::Waiting(since) | State::Polling { since, .. }) = *self.state.lock();
-        since.unwrap_or_else(Instant::now)
+        self.wakes.lock().polled.unwrap_or_else(Instant::now)
     }
 
     fn begin_poll(&self) {
-        let mut state = self.state.lock();
-        let (State::Waiting(since) | State::Polling { since, .. }) = *state;
-        *state = State::Polling {
-            since,
-            is_woken: false,
-        };
+        let mut wakes = self.wakes.lock();
+        wakes.polled = wakes.next.take();
+    }
+
+    /// A connection that has woken itself is polled again at once, and can then read a request that has waited as long.
+    fn end_poll(&self) {
+        let mut wakes = self.wakes.lock();
+        wakes.is_repeated = wakes.next.is_some() && !wakes.is_repeated;
+        if wakes.is_repeated {
+            wakes.next = wakes.polled.or(wakes.next);
+        }
     }
 }
 
@@ -77,10 +67,7 @@ impl Wake for WakeClock {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        match &mut *self.state.lock() {
-            State::Polling { is_woken, .. } => return *is_woken = true,
-            State::Waiting(since) => since.get_or_insert_with(Instant::now),
-        };
+        self.wakes.lock().next.get_or_insert_with(Instant::now);
         self.task.wake();
     }
 }
@@ -88,6 +75,7 @@ impl Wake for WakeClock {
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
+    use std::task::Poll;
 
     use futures_util::FutureExt as _;
 

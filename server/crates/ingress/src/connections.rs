@@ -23,6 +23,7 @@ use cleave_common::open_files;
 use cleave_common::shutdown::Tasks;
 use cleave_common::wake_clock::WakeClock;
 use cleave_protocol::http_call::HEADERS_MAX;
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use http::{Request, Response};
 use http_body::Body;
@@ -104,7 +105,7 @@ pub(crate) struct TokioSpawner(pub(crate) Tasks);
 
 impl<F: Future<Output: Send> + Send + 'static> hyper::rt::Executor<F> for TokioSpawner {
     fn execute(&self, task: F) {
-        self.0.spawn("request", task);
+        self.0.spawn_with_handoff("request", task.map(drop));
     }
 }
 
@@ -214,7 +215,7 @@ async fn serve_with_limits<S, B>(
         let protocol = protocol.clone();
         let streams = tasks.clone();
         let closed = registry.closed.notified();
-        tasks.spawn("connection", async move {
+        tasks.spawn_with_handoff("connection", async move {
             let _permit = permit;
             let serving = serve_connection(stream, counted, &protocol, &guard, limits, &streams);
             clock.run(pin!(serving)).await;

@@ -64,7 +64,7 @@ impl Runtime {
         });
         let runtime = Arc::clone(self);
         let token = tasks.token();
-        tasks.spawn("warm-instances", async move {
+        tasks.spawn_with_handoff("warm-instances", async move {
             loop {
                 tokio::select! {
                     biased;
@@ -100,6 +100,9 @@ impl Runtime {
 
     /// Creates the wanted instances, one after the other.
     async fn prewarm(&self) {
+        // The request that has taken an instance comes first.
+        tokio::task::yield_now().await;
+
         let versions = self.all_versions();
         let mut free: u64 = versions.iter().map(|deployed| deployed.idle_count()).sum();
         for deployed in &versions {

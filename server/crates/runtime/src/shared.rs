@@ -465,10 +465,8 @@ impl PoolState {
             return Err(Box::new(job));
         };
         let slot = &mut slots.serving[at];
-        if slot.idle_since.take().is_some() || slot.load() == 0 {
-            self.prewarm_target.notify_removed();
-        }
-        slot.state.load.fetch_add(1, Ordering::AcqRel);
+        slot.idle_since = None;
+        let was_free = slot.state.load.fetch_add(1, Ordering::AcqRel) == 0;
         let uses = slot.state.uses.fetch_add(1, Ordering::Relaxed) + 1;
         let assigned = AssignedJob {
             job,
@@ -492,6 +490,9 @@ impl PoolState {
                 TerminationReason::UseLimit
             };
             self.retire_slot(&mut slots, id, end);
+        }
+        if was_free && self.prewarm_target.should_prewarm(slots.free()) {
+            self.prewarm_target.notify_removed();
         }
         drop(slots);
         match refused {
@@ -523,7 +524,9 @@ impl PoolState {
         });
         self.spec.stats.count_made(is_cold);
         let driver = instance_task::InstanceTask::new(Arc::clone(self), id, state, jobs);
-        self.spec.tasks.spawn("instance", driver.run(deadline));
+        self.spec
+            .tasks
+            .spawn_with_handoff("instance", driver.run(deadline));
     }
 
     /// Stops assigning calls to an instance, which finishes its active ones. Returns false if it was already retired.

@@ -61,7 +61,7 @@ impl Runtime {
                 if let Some(body) = request_body.filter(|_| !is_streamed) {
                     drop(body.take());
                 }
-                self.tasks().spawn("after-a-response", async move {
+                self.tasks().spawn_with_handoff("after-a-response", async move {
                     if let Err(error) = serving.await {
                         tracing::debug!(%error, "a guest failed after its response");
                     }

@@ -11,12 +11,10 @@ use std::net::{SocketAddr, TcpListener as StdTcpListener};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::UnixListener as StdUnixListener;
 use std::path::{Path as FilePath, PathBuf};
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use cleave_common::wake_clock::WakeClock;
 use cleave_protocol::TransportChoice;
 use cleave_protocol::frame::{JOIN_ALPN, SOCKET_PATH_BYTES_MAX};
 use futures_util::future;
@@ -201,7 +199,7 @@ impl PeerTransport {
             };
             let quic = Arc::clone(&self);
             let permits = Arc::clone(&permits);
-            self.tasks.spawn("side connection", async move {
+            self.tasks.spawn_with_handoff("side connection", async move {
                 let accepted = timeout(HANDSHAKE_TIMEOUT, quic.accept_tcp(stream, address)).await;
                 drop(handshake);
                 match accepted.unwrap_or(Err(ConnectError::Timeout("token"))) {
@@ -278,7 +276,7 @@ impl PeerTransport {
                 }
             };
             let quic = Arc::clone(&self);
-            self.tasks.spawn("side connection", async move {
+            self.tasks.spawn_with_handoff("side connection", async move {
                 let _permit = permit;
                 let accepted = timeout(
                     HANDSHAKE_TIMEOUT,
@@ -321,7 +319,8 @@ impl PeerTransport {
         Ok(())
     }
 
-    /// Serves the calls on a side connection until it or its peer connection ends.
+    /// Serves the calls on a side connection until it or its peer connection ends. It often wakes itself, so its task
+    /// needs handoff.
     pub(super) async fn serve_side_connection(
         self: Arc<Self>,
         peer_connection: Arc<PeerConnection>,
@@ -331,9 +330,7 @@ impl PeerTransport {
         let call_connection = CallConnection::Mux(Arc::clone(&mux));
         let running = Arc::clone(&self).run_mux(Arc::clone(&peer_connection), mux, io);
         let serving = self.serve_calls(&peer_connection, &call_connection);
-        // They wake each other, which must not move their task to another thread.
-        let both = pin!(future::join(running, serving));
-        Arc::new(WakeClock::default()).run(both).await;
+        future::join(running, serving).await;
     }
 
     /// Runs the streams of a side connection until it or its peer connection ends.

@@ -144,7 +144,7 @@ impl PeerTransport {
         let received = Cursor::new(rest).chain(Cursor::new(read_ahead)).chain(recv);
         let serving =
             Arc::clone(self).serve_side_connection(Arc::clone(peer_connection), join(received, send));
-        self.tasks.spawn("shared stream", serving);
+        self.tasks.spawn_with_handoff("shared stream", serving);
     }
 }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use cleave_common::connector::{HTTP_1_1, HTTP_2, Stream, TlsClient, TlsError};
 use cleave_common::shutdown::Tasks;
 use cleave_protocol::Grants;
-use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1, http2};
@@ -200,7 +200,10 @@ struct ConnectionTasks(CancellationToken, Tasks);
 impl<F: Future<Output: Send> + Send + 'static> Executor<F> for ConnectionTasks {
     fn execute(&self, task: F) {
         let Self(closed, tasks) = self.clone();
-        tasks.spawn("outgoing-connection", closed.run_until_cancelled_owned(task));
+        tasks.spawn_with_handoff(
+            "outgoing-connection",
+            closed.run_until_cancelled_owned(task).map(drop),
+        );
     }
 }
 
