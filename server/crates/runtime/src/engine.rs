@@ -37,6 +37,8 @@ pub const INSTANCES_MAX: u32 = 1_000;
 pub const CONCURRENT_INSTANCES_MAX: u32 = 250;
 /// The number of fibers of the concurrent engine. Each call that waits in a sync-lowered import uses one.
 const CONCURRENT_STACKS_MAX: u32 = 4 * CONCURRENT_INSTANCES_MAX;
+/// The maximum number of core instances in one component. Python has 14. The pool reserves nothing for them.
+const CORE_INSTANCES_MAX: u32 = 200;
 /// The maximum memory limit of a handler, in bytes.
 pub const MEMORY_BYTES_MAX: u64 = 512 << 20;
 /// The maximum number of elements in one table. It is also the maximum limit for all tables of an instance.
@@ -222,14 +224,14 @@ fn engine_config(kind: EngineKind, pooling: bool) -> Config {
         let kept_bytes = if has_scan { KEPT_BYTES_MAX } else { KEPT_BYTES_WITHOUT_SCAN };
 
         pool.total_component_instances(instances)
-            .total_core_instances(4 * instances)
+            .total_core_instances(CORE_INSTANCES_MAX * instances)
             .total_memories(2 * instances)
             .total_tables(2 * instances)
             .total_gc_heaps(instances)
             .total_stacks(stacks)
             .max_memory_size(MEMORY_BYTES_MAX as usize)
             .table_elements(TABLE_ELEMENTS_MAX as usize)
-            .max_core_instances_per_component(200)
+            .max_core_instances_per_component(CORE_INSTANCES_MAX)
             .max_memories_per_component(32)
             .max_tables_per_component(64)
             .max_tables_per_module(4)

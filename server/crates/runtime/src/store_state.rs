@@ -57,7 +57,7 @@ pub struct StoreState {
     pub(super) limiter: MemoryLimiter,
     pub(super) call: CallContext,
     /// Dropped before `table`, so that the requests in it can tell the end of the instance from that of their bodies.
-    outgoing_http: OutgoingHttp,
+    pub(super) outgoing_http: OutgoingHttp,
     pub(super) table: ResourceTable,
     pub(super) sockets: Sockets,
     pub(super) open_values: OpenValues,

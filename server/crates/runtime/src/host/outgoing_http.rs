@@ -51,7 +51,8 @@ pub(crate) use pool::ConnectionPool;
 use to_handler::{Callee, HandlerRequest, OWN_HOST};
 use to_host::HostRequest;
 
-/// The maximum number of concurrent requests of one instance. Each one to a host has its own connection.
+/// The maximum number of concurrent requests of an instance, for each call that it can serve at a time. Each one to a host
+/// has its own connection.
 const REQUESTS_MAX: usize = 16;
 
 /// The maximum number of log lines about denied requests in one call.
@@ -159,6 +160,7 @@ pub(crate) struct OutgoingHttp {
     /// The permits for concurrent requests. Created with the first request, because most instances send none.
     /// Closed when the instance ends.
     requests: Option<Arc<Semaphore>>,
+    requests_max: usize,
 }
 
 type ConnectionTask = Box<dyn Future<Output = Result<(), Error>> + Send>;
@@ -190,7 +192,13 @@ impl OutgoingHttp {
             outgoing_time: call.outgoing_time.clone(),
             has_sent: false,
             requests: None,
+            requests_max: REQUESTS_MAX,
         }
+    }
+
+    /// Makes room for the requests of an instance that serves so many calls at a time. Call it before the first request.
+    pub(crate) fn share_among(&mut self, calls: usize) {
+        self.requests_max = REQUESTS_MAX * calls;
     }
 
     /// Returns true if the active call sent a request.
@@ -286,7 +294,7 @@ impl OutgoingHttp {
     fn admit(&mut self, options: RequestOptions) -> Result<RequestLimits, Error> {
         let requests = self
             .requests
-            .get_or_insert_with(|| Arc::new(Semaphore::new(REQUESTS_MAX)));
+            .get_or_insert_with(|| Arc::new(Semaphore::new(self.requests_max)));
         let permit = Arc::clone(requests)
             .try_acquire_owned()
             .map_err(|_| Error::ConnectionLimitReached)?;

@@ -113,7 +113,7 @@ impl InstanceTask {
         let context = CallContext::without_caller(deadline);
         let settings = spec.settings.load(deadline).await?;
         let folders = spec.folders.open(&settings, deadline).await?;
-        let guest = StoreState::new(
+        let mut guest = StoreState::new(
             spec.context(),
             settings,
             folders,
@@ -121,6 +121,7 @@ impl InstanceTask {
             Arc::clone(&spec.recorder),
             context,
         );
+        guest.outgoing_http.share_among(self.pool.concurrency);
         let mut store = spec.executor.new_store(guest);
         store.limiter(|guest| &mut guest.limiter);
         store.set_hostcall_fuel(spec.policy.limits.host_call_bytes_max as usize);

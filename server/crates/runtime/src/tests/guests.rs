@@ -28,16 +28,27 @@ pub(crate) fn math() -> Vec<u8> {
 /// Returns a component with `test:front/front@0.1.0`. `ask` calls `test:math/math.double`, whose type cannot report a
 /// failed call.
 pub(super) fn front() -> Vec<u8> {
-    let text = r#"(component
+    front_with_libraries(0)
+}
+
+/// The same with so many further core instances, as an interpreter has them.
+pub(super) fn front_with_libraries(count: usize) -> Vec<u8> {
+    let libraries =
+        "(core instance (instantiate $m (with \"\" (instance (export \"double\" (func $double))))))";
+    let libraries = libraries.repeat(count);
+    let text = format!(
+        r#"(component
         (import "test:math/math@0.1.0" (instance $math
             (export "double" (func (param "x" u32) (result u32)))))
         (core func $double (canon lower (func $math "double")))
         (core module $m (import "" "double" (func $double (param i32) (result i32)))
             (func (export "ask") (param i32) (result i32) (call $double (local.get 0))))
         (core instance $c (instantiate $m (with "" (instance (export "double" (func $double))))))
+        {libraries}
         (func $ask (param "x" u32) (result u32) (canon lift (core func $c "ask")))
         (instance $i (export "ask" (func $ask)))
-        (export "test:front/front@0.1.0" (instance $i)))"#;
+        (export "test:front/front@0.1.0" (instance $i)))"#
+    );
     wat::parse_str(text).unwrap()
 }
 

@@ -351,3 +351,25 @@ async fn request_ends_with_its_own_call_in_a_shared_instance() {
     let waiting = tokio::time::timeout(Duration::from_millis(10), long.read(&mut head)).await;
     assert!(waiting.is_err());
 }
+
+#[tokio::test]
+async fn each_call_of_a_shared_instance_can_have_a_request() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let harness = Harness::without_router();
+    let limits = Limits {
+        instances_max: 1,
+        ..Limits::default()
+    };
+    serve_web_with(&harness, std::slice::from_ref(&address), "async", limits);
+
+    // The server answers none, so all are in flight at once.
+    let mut connections = Vec::new();
+    for _ in 0..limits.instance_calls_max {
+        let send = with_timeout(web_call("send", &address), 10 * WATCHDOG);
+        assert_eq!(harness.value(send).await, encode_u64(1_000));
+        let accepted = tokio::time::timeout(WATCHDOG, listener.accept()).await;
+        connections.push(accepted.expect("the request is sent").unwrap());
+    }
+    assert_eq!(harness.instance_stats().created, 1);
+}

@@ -95,7 +95,7 @@ async fn rejects_calls_beyond_engine_instances() {
     for handler in ["front", "other"] {
         harness.serve_with_limits(
             handler,
-            &guests::front(),
+            &guests::front_with_libraries(15),
             limits_with_instances(engine::INSTANCES_MAX),
         );
     }
