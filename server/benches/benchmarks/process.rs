@@ -6,6 +6,9 @@ use std::process::{Child, Command, Stdio};
 
 use cleave_os::procfs::{self, ProcessStat};
 
+/// With this variable, each error of Wasmtime captures a backtrace, even one that ends an instance normally.
+pub const BACKTRACE_VARIABLE: &str = "RUST_BACKTRACE";
+
 /// A running server. Dropping it stops the process.
 pub struct Process {
     child: Child,
@@ -22,6 +25,7 @@ impl Process {
             .args(["up", "--ui", "127.0.0.1:0", "--ingress", "127.0.0.1:0"])
             // No run may find what an earlier one has cached.
             .env("XDG_CACHE_HOME", directory.join("cache"))
+            .env_remove(BACKTRACE_VARIABLE)
             .stderr(Stdio::piped())
             .spawn()
             .expect("home starts");

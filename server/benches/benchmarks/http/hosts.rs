@@ -13,12 +13,16 @@ use tempfile::TempDir;
 use super::LISTENER;
 use super::client::wait_for_answer;
 use super::components::{Component, Instances};
-use crate::process::Process;
+use crate::process::{BACKTRACE_VARIABLE, Process};
 
-/// The best settings of Wasmtime for all files. With the scan, it resets only the pages that a request has written,
-/// and keeps them. Without the long timeout, it would drop its instances while Cleave has its turn.
-const OPTIONS: &str = "-S cli -O pooling-allocator=y,pooling-pagemap-scan=y,pooling-memory-keep-resident=67108864,\
-    pooling-table-keep-resident=1048576,pooling-async-stack-keep-resident=65536 --idle-instance-timeout 600s";
+/// The best settings of Wasmtime for all files. Without the long timeout, it would drop its instances while Cleave has
+/// its turn.
+const OPTIONS: &str = "-S cli -O pooling-allocator=y,pooling-table-keep-resident=1048576,\
+    pooling-async-stack-keep-resident=65536 --idle-instance-timeout 600s";
+/// Two ways to reset the memory of an instance: only the pages that a request has written, or the first 16 MiB. For a new
+/// instance of an interpreter, either can be faster.
+const SCAN_OPTIONS: &str = "-O pooling-pagemap-scan=y,pooling-memory-keep-resident=67108864";
+const COPY_OPTIONS: &str = "-O pooling-pagemap-scan=n,pooling-memory-keep-resident=16777216";
 /// Inlining speeds up calls between modules, but it would delay the first answer of an interpreter.
 const RUST_OPTIONS: &str = "-C inlining=y";
 const NEW_OPTIONS: &str = "--max-instance-reuse-count 1 --max-instance-concurrent-reuse-count 1";
@@ -76,9 +80,22 @@ impl Hosts {
     }
 
     pub fn wasmtime(&self, component: &Component, instances: Instances) -> Started {
+        self.wasmtime_with(SCAN_OPTIONS, component, instances)
+    }
+
+    /// Starts Wasmtime once for each of the settings that can be the best.
+    pub fn wasmtime_candidates(&self, component: &Component, instances: Instances) -> Vec<Process> {
+        let mut servers = vec![self.wasmtime(component, instances).server];
+        if component.is_script() && instances == Instances::New {
+            servers.push(self.wasmtime_with(COPY_OPTIONS, component, instances).server);
+        }
+        servers
+    }
+
+    fn wasmtime_with(&self, reset_options: &str, component: &Component, instances: Instances) -> Started {
         let (_, reuse_options) = reuse(component, instances);
         let compiler_options = if component.is_script() { "" } else { RUST_OPTIONS };
-        let options = [OPTIONS, compiler_options, reuse_options].join(" ");
+        let options = [OPTIONS, reset_options, compiler_options, reuse_options].join(" ");
         let file = self.install(component);
 
         start(component, || serve(self.directory.path(), &options, &file))
@@ -103,7 +120,8 @@ pub fn describe() -> Option<String> {
     let version = String::from_utf8_lossy(&output.stdout);
 
     Some(format!(
-        "{}: serve {OPTIONS}\n  \
+        "{}: serve {OPTIONS} {SCAN_OPTIONS}\n  \
+         new interpreters, if that is faster: {COPY_OPTIONS}\n  \
          Rust: {RUST_OPTIONS}\n  \
          new: {NEW_OPTIONS}\n  \
          reused, WASI 0.2: {POOLED_OPTIONS}\n  \
@@ -157,6 +175,7 @@ fn serve(directory: &Path, options: &str, file: &Path) -> Process {
         .args(options.split_whitespace())
         .arg(file)
         .env("XDG_CACHE_HOME", directory.join("cache"))
+        .env_remove(BACKTRACE_VARIABLE)
         .stderr(Stdio::piped())
         .spawn()
         .expect("wasmtime starts");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::client::{Client, Request};
 use super::components::{Component, Instances, RUST_P2, Work};
 use super::hosts::Hosts;
-use crate::table::{Bound, Row, measure_paired};
+use crate::table::{Bound, PairedResult, Row, measure_alternating, measure_paired};
 
 /// Numbers of connections, and of requests in flight.
 const CONNECTIONS: [usize; 2] = [1, 64];
@@ -44,21 +44,26 @@ pub fn rows(hosts: &Hosts, component: &Component, instances: Instances, only: &s
     }
 
     let cleave = hosts.cleave(component, instances).server;
-    let wasmtime = hosts.wasmtime(component, instances).server;
+    let wasmtimes = hosts.wasmtime_candidates(component, instances);
 
     let mut rows = Vec::new();
     for (name, work, connections) in chosen {
         let request = Request::new(component, work, hosts.upstream());
-        let mut ours = Client::connect(format!("{name}, Cleave"), &cleave, &request, connections);
-        let mut theirs = Client::connect(format!("{name}, Wasmtime"), &wasmtime, &request, connections);
+        let rate = |host: &str, server| {
+            let mut client = Client::connect(format!("{name}, {host}"), server, &request, connections);
+            move || client.requests_per_cpu_second(PERIOD)
+        };
+        let mut sides = vec![rate("Cleave", &cleave)];
+        sides.extend(wasmtimes.iter().map(|server| rate("Wasmtime", server)));
 
-        let measured = measure_paired(
-            ROUNDS,
-            || ours.requests_per_cpu_second(PERIOD),
-            || theirs.requests_per_cpu_second(PERIOD),
-        );
+        let rates = measure_alternating(ROUNDS, &mut sides);
+        let measured = rates[1..]
+            .iter()
+            .map(|theirs| PairedResult::new(&rates[0], theirs))
+            .min_by(|one, other| one.ratio.total_cmp(&other.ratio))
+            .expect("Wasmtime runs");
         rows.push(measured.row(
-            name.leak(),
+            name.clone().leak(),
             Bound::AtLeast(EACH.0),
             EACH.1,
             ("Cleave", "Wasmtime", UNIT),
