@@ -13,10 +13,14 @@ const MESSAGES: Comparison = Comparison {
     unit: "kB",
     baseline: "an echo of TCP",
 };
-/// The start of a whole binary message whose length follows in two bytes.
-const BINARY: [u8; 2] = [0x82, 126];
-/// The bit that says that a mask follows the length. Only clients send one.
+/// Bits of the first byte of a frame: it ends its message, and it begins a binary one.
+const FINAL: u8 = 0x80;
+const BINARY: u8 = 0x02;
+/// Bit of the second byte: a mask follows the length. Only clients send one.
 const MASKED: u8 = 0x80;
+/// Values of its other bits: the length follows in two bytes, or in eight.
+const LENGTH_U16: u8 = 126;
+const LENGTH_U64: u8 = 127;
 
 type Connection = BufReader<TcpStream>;
 
@@ -26,16 +30,20 @@ pub(super) fn measure(nodes: &[Server<'_>; 2], floor: &Server<'_>) -> Figure {
         let length = ((kb * 1_000) as u16).to_be_bytes();
         // A mask of zeros leaves the payload as it is.
         let payload = vec![7; kb * 1_000];
-        let sent = [&[BINARY[0], BINARY[1] | MASKED][..], &length, &[0; 4], &payload].concat();
-        let returned = [&BINARY[..], &length, &payload].concat();
+        let sent = [
+            &[FINAL | BINARY, MASKED | LENGTH_U16][..],
+            &length,
+            &[0; 4],
+            &payload,
+        ]
+        .concat();
 
-        let (server, expected) =
-            if side.is_baseline { (floor, &sent) } else { (&nodes[side.input], &returned) };
+        let server = if side.is_baseline { floor } else { &nodes[side.input] };
         let mut connections: Vec<Connection> = (0..STEADY.in_flight).map(|_| connect(server)).collect();
         if !side.is_baseline {
             connections.iter_mut().for_each(upgrade);
         }
-        server.cpu_us(|| exchange(&mut connections, &sent, expected) * kb)
+        server.cpu_us(|| exchange(&mut connections, &sent, &payload) * kb)
     })
 }
 
@@ -52,7 +60,7 @@ fn connect(server: &Server<'_>) -> Connection {
     BufReader::new(stream)
 }
 
-/// Opens the WebSocket, and reads the short greeting of the guest.
+/// Opens the WebSocket, and reads the greeting of the guest.
 fn upgrade(connection: &mut Connection) {
     const REQUEST: &[u8] = b"GET /~socket/ HTTP/1.1\r\nhost: 127.0.0.1\r\nconnection: upgrade\r\n\
         upgrade: websocket\r\nsec-websocket-version: 13\r\nsec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n";
@@ -68,15 +76,44 @@ fn upgrade(connection: &mut Connection) {
         "no WebSocket: {head:?}"
     );
 
-    let mut start = [0; 2];
-    connection.read_exact(&mut start).expect("a greeting");
-    let mut greeting = vec![0; usize::from(start[1])];
-    connection.read_exact(&mut greeting).expect("a whole greeting");
+    read_message(connection, &mut Vec::new());
+}
+
+/// Reads the payload of the next message. A node sends a long one in several frames.
+fn read_message(connection: &mut Connection, payload: &mut Vec<u8>) {
+    payload.clear();
+    loop {
+        let [first, second] = read_bytes::<2>(connection);
+        let length = match second & !MASKED {
+            LENGTH_U16 => usize::from(u16::from_be_bytes(read_bytes(connection))),
+            LENGTH_U64 => panic!("a frame is longer than any message that was sent"),
+            length => usize::from(length),
+        };
+        // The floor returns the mask too.
+        if second & MASKED != 0 {
+            read_bytes::<4>(connection);
+        }
+
+        let start = payload.len();
+        payload.resize(start + length, 0);
+        connection
+            .read_exact(&mut payload[start..])
+            .expect("a whole frame");
+        if first & FINAL != 0 {
+            return;
+        }
+    }
+}
+
+fn read_bytes<const N: usize>(connection: &mut Connection) -> [u8; N] {
+    let mut bytes = [0; N];
+    connection.read_exact(&mut bytes).expect("the server answers");
+    bytes
 }
 
 /// Keeps one message in flight on each connection, and returns the number of messages.
 fn exchange(connections: &mut [Connection], sent: &[u8], expected: &[u8]) -> usize {
-    let mut received = vec![0; expected.len()];
+    let mut received = Vec::new();
     let mut messages = 0;
     let began = Instant::now();
 
@@ -85,7 +122,7 @@ fn exchange(connections: &mut [Connection], sent: &[u8], expected: &[u8]) -> usi
             connection.get_mut().write_all(sent).expect("the server reads");
         }
         for connection in &mut *connections {
-            connection.read_exact(&mut received).expect("the server answers");
+            read_message(connection, &mut received);
             assert!(received == expected, "the server returns another message");
         }
         messages += connections.len();
