@@ -16,9 +16,9 @@ const SEARCH: &str = "/api/v1/traces?q=%7B.cleave.args.bytes%3D100%7D";
 
 const TRACES: Comparison = Comparison {
     sizes: [2_000, 20_000],
-    counted: "traces",
+    counted: "traces of 25 spans",
     unit: "stored trace",
-    baseline: "a scan of a SQLite table",
+    baseline: "a floor, SQLite comparing one integer column of as many spans,",
 };
 
 pub(super) fn add_rows(table: &mut Table<'_>, executor: &Runtime) {
@@ -57,6 +57,8 @@ fn native_table(traces: usize) -> String {
 }
 
 /// A search that finds nothing, and so has to consider every trace.
+///
+/// The baseline does less: it has a column for this attribute, while a node decodes the spans of each trace.
 fn attribute(servers: &Servers<'_>) -> Figure {
     TRACES.measure(|side| {
         let server = servers.of(side);
