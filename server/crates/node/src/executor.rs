@@ -12,6 +12,8 @@ const WORKERS_MIN: usize = 2;
 
 /// Creates a runtime with one worker thread for each core.
 pub fn executor() -> std::io::Result<Runtime> {
+    cleave_os::system().limit_freed_memory();
+
     let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
     Builder::new_multi_thread()
         .worker_threads(cores.max(WORKERS_MIN))

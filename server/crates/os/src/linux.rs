@@ -74,6 +74,20 @@ impl System for Linux {
         let _ = unsafe { libc::malloc_trim(0) };
     }
 
+    /// glibc trims the end of a thread's heap only from a threshold, which it raises with each large block, up to 64 MiB.
+    /// Fixing that also fixes the size from which each block is a new mapping, so this gets its maximum.
+    fn limit_freed_memory(&self) {
+        #[cfg(target_env = "gnu")]
+        for (setting, bytes) in [
+            (libc::M_TRIM_THRESHOLD, 2 << 20),
+            (libc::M_MMAP_THRESHOLD, 32 << 20),
+        ] {
+            #[expect(unsafe_code, reason = "glibc has no safe interface for this")]
+            // SAFETY: It takes the lock of the allocator, and changes only when memory is requested or returned.
+            let _ = unsafe { libc::mallopt(setting, bytes) };
+        }
+    }
+
     fn usable_cores(&self) -> Option<Vec<usize>> {
         cores::usable()
     }

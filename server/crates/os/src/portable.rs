@@ -69,6 +69,8 @@ impl System for Portable {
 
     fn release_memory(&self) {}
 
+    fn limit_freed_memory(&self) {}
+
     fn usable_cores(&self) -> Option<Vec<usize>> {
         None
     }

@@ -36,6 +36,9 @@ pub trait System: Sync {
     /// Returns freed memory to the system, if the allocator would keep it.
     fn release_memory(&self);
 
+    /// Limits the freed memory that [`Self::release_memory`] cannot return. Call it before threads start.
+    fn limit_freed_memory(&self);
+
     /// Returns the numbers of as many cores as this process can keep busy, by its affinity and its CPU quota. Hardware
     /// threads of one core follow each other. `None` if processes cannot be confined.
     fn usable_cores(&self) -> Option<Vec<usize>>;
