@@ -76,7 +76,7 @@ pub(crate) fn of_wit_reader(component: &[u8], types: &Types, error: &str) -> Rej
         ),
         None => Rejection::new(
             format!("it is a valid component, but WIT cannot describe its imports and exports: {error}"),
-            "import and export only interfaces, functions and types",
+            "import and export only interfaces and functions, and put types into interfaces",
         ),
     }
 }
