@@ -11,6 +11,7 @@ use tokio::runtime::Runtime;
 use super::native::{Strings, TCP};
 use super::server::{Load, SERIAL, STEADY, Server, Servers, WATCHDOG, wait_until};
 use super::{Comparison, Figure, SIDES, Side, Table, websocket};
+use crate::calls::guests::message_consumer;
 use crate::process::{read_component, write_file};
 use crate::public::native::{AXUM, TONIC};
 use crate::request::{JSON, Request};
@@ -33,23 +34,6 @@ pub const CONSUMERS: i64 = 32;
 /// Numbers of carts, and of waiting messages.
 const STORED: [usize; 2] = [2_000, 20_000];
 const MESSAGE_BYTES: usize = 256;
-
-/// A consumer that reads nothing, so all its allocations share one address. Its result, `ok`, is in memory that stays
-/// zero. It exports the type only inside the interface, because a node needs exports that WIT can describe.
-const READER: &str = r#"(component
-    (core module $m (memory (export "memory") 1)
-        (func (export "realloc") (param i32 i32 i32 i32) (result i32) (i32.const 1024))
-        (func (export "on-message") (param i32) (result i32) (i32.const 16)))
-    (core instance $c (instantiate $m))
-    (alias core export $c "memory" (core memory $memory))
-    (alias core export $c "realloc" (core func $realloc))
-    (type $message (record (field "id" string) (field "queue" string) (field "topic" (option string))
-        (field "sender" string) (field "body" (list u8)) (field "order-key" (option string))
-        (field "attempt" u32) (field "tries" u32) (field "sent-ms" u64)))
-    (func $on-message (param "message" $message) (result (result (error string)))
-        (canon lift (core func $c "on-message") (memory $memory) (realloc $realloc)))
-    (instance $i (export "message" (type $message)) (export "on-message" (func $on-message)))
-    (export "cleave:queue/consumer@0.1.0" (instance $i)))"#;
 
 const STRINGS: Comparison = Comparison {
     sizes: [30, 300],
@@ -104,7 +88,7 @@ fn install(directory: &Path) {
         ("socket", read_component("guests/websocket-async")),
         ("sql", read_component("guests/sql-client")),
         ("cart", read_component("cart")),
-        ("reader", wat::parse_str(READER).expect("a valid component")),
+        ("reader", message_consumer()),
     ] {
         write_file(directory, &format!("data/handlers/{handler}.wasm"), &component);
     }
