@@ -11,7 +11,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cleave_protocol::control::{NodeRoute, Routes};
+use cleave_protocol::control::{NodeRoute, Permission, Routes};
 use cleave_protocol::policy::Fallback;
 use cleave_protocol::{FunctionPath, HandlerName, InterfaceName, NodeName, builtin, http_call};
 use cleave_runtime::host::names::selects_callees;
@@ -19,8 +19,7 @@ use cleave_transport::{PeerTransport, Permissions};
 
 /// Time for which replaced routes still grant access. Calls by those routes can reach former parts for as long.
 pub(super) const ACCESS_GRACE: Duration = cleave_runtime::FORMER_FOR_MAX;
-/// Maximum number of replaced routes. Changes come in bursts, and every change computes the permissions of all routes
-/// again.
+/// Maximum number of replaced routes. Changes come in bursts, and every change reads all routes again.
 const OLDER_ROUTES_MAX: usize = 16;
 
 /// Permissions from all routes that still count.
@@ -28,12 +27,32 @@ const OLDER_ROUTES_MAX: usize = 16;
 pub(super) struct AccessControl {
     prepared: Option<Arc<Routes>>,
     current: Arc<Routes>,
-    /// Replaced routes with the time of their replacement, oldest first.
-    older: VecDeque<(Instant, Arc<Routes>)>,
+    /// Oldest first. They must expire in this order, because each relies on the calls that later routes allow.
+    older: VecDeque<Replaced>,
     /// Nodes that may act for handlers.
     callers: HashSet<NodeName>,
     /// Most handlers that any routes have had since memory was last released.
     handlers_peak: usize,
+}
+
+/// Routes that were replaced recently.
+#[derive(Debug)]
+struct Replaced {
+    at: Instant,
+    routes: Arc<Routes>,
+    /// Those of their permissions that allow a call which the next routes do not. A deployment changes few.
+    withdrawn: Vec<Permission>,
+}
+
+impl Replaced {
+    fn new(at: Instant, routes: Arc<Routes>, next: &Routes) -> Self {
+        let withdrawn = withdrawn_permissions(&routes, next);
+        Self {
+            at,
+            routes,
+            withdrawn,
+        }
+    }
 }
 
 impl AccessControl {
@@ -48,15 +67,18 @@ impl AccessControl {
 
     /// Makes these routes the current ones.
     pub(super) fn apply(&mut self, quic: &PeerTransport, routes: &Arc<Routes>) {
+        self.replace_current(routes, Instant::now());
+        self.update_endpoint(quic);
+    }
+
+    fn replace_current(&mut self, routes: &Arc<Routes>, now: Instant) {
         self.prepared = None;
         self.handlers_peak = self.handlers_peak.max(routes.handlers.len());
-        let now = Instant::now();
         let before = std::mem::replace(&mut self.current, Arc::clone(routes));
         if !grants_equal(&before, routes) {
-            self.older.push_back((now, before));
+            self.older.push_back(Replaced::new(now, before, routes));
         }
         self.prune(now);
-        self.update_endpoint(quic);
     }
 
     /// Removes expired routes. Returns true if the last ones with removed handlers are gone. Their permissions grow with
@@ -91,9 +113,15 @@ impl AccessControl {
         let callers: HashSet<&HandlerName> = elsewhere.map(|(_, name)| name).collect();
 
         let mut permissions = Permissions::default();
-        if !callers.is_empty() {
-            self.all_routes()
-                .for_each(|routes| add_permissions(routes, &callers, &mut permissions));
+        if callers.is_empty() {
+            return permissions;
+        }
+
+        for older in &self.older {
+            add_permissions(&older.routes, &older.withdrawn, &callers, &mut permissions);
+        }
+        for routes in self.present_routes() {
+            add_permissions(routes, &routes.permissions, &callers, &mut permissions);
         }
         permissions
     }
@@ -106,18 +134,20 @@ impl AccessControl {
     }
 
     fn prune(&mut self, now: Instant) {
-        let is_old = |replaced: &Instant| now.saturating_duration_since(*replaced) >= ACCESS_GRACE;
-        while self.older.len() > OLDER_ROUTES_MAX || self.older.front().is_some_and(|(at, _)| is_old(at)) {
+        let is_old = |older: &Replaced| now.saturating_duration_since(older.at) >= ACCESS_GRACE;
+        while self.older.len() > OLDER_ROUTES_MAX || self.older.front().is_some_and(is_old) {
             self.older.pop_front();
         }
     }
 
     fn all_routes(&self) -> impl Iterator<Item = &Routes> {
-        let older = self.older.iter().map(|(_, routes)| routes);
-        older
-            .chain([&self.current])
-            .chain(&self.prepared)
-            .map(AsRef::as_ref)
+        let older = self.older.iter().map(|older| &*older.routes);
+        older.chain(self.present_routes())
+    }
+
+    /// Returns the current routes, and those that are being prepared.
+    fn present_routes(&self) -> impl Iterator<Item = &Routes> {
+        std::iter::once(&*self.current).chain(self.prepared.as_deref())
     }
 
     /// Returns the handlers that each node except `own` may act for: those that it serves, and the gRPC services that
@@ -128,7 +158,7 @@ impl AccessControl {
         own: &NodeName,
         has_ended: impl Fn(&NodeRoute) -> bool,
     ) -> HashMap<NodeName, HashSet<HandlerName>> {
-        let older = self.older.iter().flat_map(|(_, routes)| {
+        let older = self.older.iter().flat_map(|Replaced { routes, .. }| {
             let ended: HashSet<&NodeName> = routes
                 .nodes
                 .iter()
@@ -137,13 +167,12 @@ impl AccessControl {
                 .collect();
             routes.callers().filter(move |(node, _)| !ended.contains(node))
         });
-        let present = [&self.current]
-            .into_iter()
-            .chain(&self.prepared)
-            .flat_map(|routes| routes.callers());
+        let present = self.present_routes().flat_map(Routes::callers);
+        // Most routes repeat each other.
+        let distinct: HashSet<(&NodeName, &HandlerName)> = older.chain(present).collect();
         let services: HashSet<_> = self.all_routes().flat_map(services_by_importer).collect();
         let mut callers: HashMap<NodeName, HashSet<HandlerName>> = HashMap::new();
-        for (node, name) in older.chain(present).filter(|(node, _)| *node != own) {
+        for (node, name) in distinct.into_iter().filter(|(node, _)| *node != own) {
             let names = callers.entry(node.clone()).or_default();
             names.insert(name.clone());
             let imported = services.iter().filter(|(importer, _)| *importer == name);
@@ -200,30 +229,13 @@ fn fallbacks(routes: &Routes) -> impl Iterator<Item = (&HandlerName, &InterfaceN
         })
 }
 
-/// Adds the calls that these routes allow, each with its callee: another handler, the fallback or the queue of the edge,
-/// or a built-in service. A caller that selects its callees by name can call every provider of an interface that it imports.
-/// So can the ingress, which names the handler of a guard. HTTP requests always name their callee. Of the handlers, only
-/// `callers` get permissions.
-fn add_permissions(routes: &Routes, callers: &HashSet<&HandlerName>, permissions: &mut Permissions) {
-    let queue = HandlerName::queue();
-    let providers: HashMap<&str, &[HandlerName]> = routes
-        .interfaces
-        .iter()
-        .map(|route| (route.interface.semver_range(), route.providers.as_slice()))
-        .collect();
-    let queued: HashSet<(&HandlerName, &str)> = routes
-        .queued_edges
-        .iter()
-        .map(|edge| (&edge.caller, edge.interface.semver_range()))
-        .collect();
-    let edge_providers: HashMap<(&HandlerName, &str), &HandlerName> = routes
-        .edge_providers
-        .iter()
-        .map(|edge| ((&edge.caller, edge.interface.semver_range()), &edge.provider))
-        .collect();
-    let fallbacks: HashMap<(&HandlerName, &str), &HandlerName> = fallbacks(routes)
-        .map(|(caller, interface, handler)| ((caller, interface.semver_range()), handler))
-        .collect();
+/// Adds the calls that `granted` allows by these routes. Of the handlers, only `callers` get permissions.
+fn add_permissions(
+    routes: &Routes,
+    granted: &[Permission],
+    callers: &HashSet<&HandlerName>,
+    permissions: &mut Permissions,
+) {
     for service in &routes.services {
         permissions.allow(
             &service.name,
@@ -231,37 +243,106 @@ fn add_permissions(routes: &Routes, callers: &HashSet<&HandlerName>, permissions
             &builtin::settings::load_function(),
         );
     }
-    for permission in routes
-        .permissions
-        .iter()
-        .filter(|one| callers.contains(&one.caller))
-    {
+    if granted.is_empty() {
+        return;
+    }
+
+    let callees = Callees::new(routes);
+    for permission in granted.iter().filter(|one| callers.contains(&one.caller)) {
+        for (callee, function) in callees.calls(permission) {
+            permissions.allow(&permission.caller, callee, function);
+        }
+    }
+}
+
+/// Returns the permissions of `routes` that allow a call which `next` does not.
+fn withdrawn_permissions(routes: &Routes, next: &Routes) -> Vec<Permission> {
+    let callees = Callees::new(routes);
+    let next_callees = Callees::new(next);
+    let next_permissions: HashMap<&HandlerName, &Permission> =
+        next.permissions.iter().map(|one| (&one.caller, one)).collect();
+
+    let is_withdrawn = |permission: &&Permission| {
+        let Some(successor) = next_permissions.get(&permission.caller) else {
+            return true;
+        };
+        let remaining: HashSet<_> = next_callees.calls(successor).into_iter().collect();
+        let calls = callees.calls(permission);
+        calls.iter().any(|call| !remaining.contains(call))
+    };
+    routes.permissions.iter().filter(is_withdrawn).cloned().collect()
+}
+
+/// Finds the callees of imports by one set of routes. Interfaces are named by their semver ranges.
+struct Callees<'r> {
+    routes: &'r Routes,
+    queue: HandlerName,
+    providers: HashMap<&'r str, &'r [HandlerName]>,
+    queued: HashSet<(&'r HandlerName, &'r str)>,
+    edge_providers: HashMap<(&'r HandlerName, &'r str), &'r HandlerName>,
+    fallbacks: HashMap<(&'r HandlerName, &'r str), &'r HandlerName>,
+}
+
+impl<'r> Callees<'r> {
+    fn new(routes: &'r Routes) -> Self {
+        Self {
+            routes,
+            queue: HandlerName::queue(),
+            providers: routes
+                .interfaces
+                .iter()
+                .map(|route| (route.interface.semver_range(), route.providers.as_slice()))
+                .collect(),
+            queued: routes
+                .queued_edges
+                .iter()
+                .map(|edge| (&edge.caller, edge.interface.semver_range()))
+                .collect(),
+            edge_providers: routes
+                .edge_providers
+                .iter()
+                .map(|edge| ((&edge.caller, edge.interface.semver_range()), &edge.provider))
+                .collect(),
+            fallbacks: fallbacks(routes)
+                .map(|(caller, interface, handler)| ((caller, interface.semver_range()), handler))
+                .collect(),
+        }
+    }
+
+    /// Returns the calls that a permission allows, each with its callee: another handler, the fallback or the queue of the
+    /// edge, or a built-in service. A caller that selects its callees by name can call every provider of an interface that
+    /// it imports. So can the ingress, which names the handler of a guard. HTTP requests always name their callee.
+    fn calls(&self, permission: &'r Permission) -> Vec<(&HandlerName, &'r FunctionPath)> {
         let caller = &permission.caller;
         let selects_callees = *caller == HandlerName::ingress() || selects_callees(&permission.functions);
+
+        let mut calls: Vec<(&HandlerName, &FunctionPath)> = Vec::new();
         for function in &permission.functions {
             let interface = function.interface.as_str();
             let range = function.interface.semver_range();
             if let Some(built_in) = builtin::provider(interface) {
-                permissions.allow(caller, built_in, function);
+                calls.push((built_in, function));
             } else if interface == http_call::INTERFACE {
-                let web_handlers = routes.handlers.iter().filter(|handler| handler.http);
-                web_handlers.for_each(|callee| permissions.allow(caller, &callee.name, function));
+                let web_handlers = self.routes.handlers.iter().filter(|handler| handler.http);
+                calls.extend(web_handlers.map(|callee| (&callee.name, function)));
             }
-            let candidates = providers.get(range).copied().unwrap_or_default();
+
+            let candidates = self.providers.get(range).copied().unwrap_or_default();
             let key = (caller, range);
             let mut others = candidates.iter().filter(|name| *name != caller);
             if selects_callees {
-                others.for_each(|callee| permissions.allow(caller, callee, function));
-            } else if let Some(callee) = edge_providers.get(&key).copied().or_else(|| others.next()) {
-                permissions.allow(caller, callee, function);
+                calls.extend(others.map(|callee| (callee, function)));
+            } else if let Some(callee) = self.edge_providers.get(&key).copied().or_else(|| others.next()) {
+                calls.push((callee, function));
             }
-            if let Some(fallback) = fallbacks.get(&key) {
-                permissions.allow(caller, fallback, function);
+            if let Some(fallback) = self.fallbacks.get(&key).copied() {
+                calls.push((fallback, function));
             }
-            if queued.contains(&key) {
-                permissions.allow(caller, &queue, function);
+            if self.queued.contains(&key) {
+                calls.push((&self.queue, function));
             }
         }
+        calls
     }
 }
 
@@ -269,7 +350,7 @@ fn add_permissions(routes: &Routes, callers: &HashSet<&HandlerName>, permissions
 mod tests {
     use std::net::SocketAddr;
 
-    use cleave_protocol::control::{HandlerRoute, InterfaceRoute, Limits, Permission};
+    use cleave_protocol::control::{HandlerRoute, InterfaceRoute, Limits};
     use cleave_protocol::{FunctionPath, Grants, InterfaceName};
 
     use super::*;
@@ -318,8 +399,7 @@ mod tests {
         };
         // Its process may have been restarted.
         assert_eq!(handlers(&mut state, true), Some(1));
-        let before = std::mem::replace(&mut state.current, Arc::new(routes(&["cart", "email"])));
-        state.older.push_back((Instant::now(), before));
+        state.replace_current(&Arc::new(routes(&["cart", "email"])), Instant::now());
         assert_eq!(
             handlers(&mut state, false),
             Some(1),
@@ -330,6 +410,53 @@ mod tests {
         state.prune(Instant::now() + ACCESS_GRACE);
         assert_eq!(handlers(&mut state, false), Some(0));
         assert_eq!(handlers(&mut state, false), None);
+    }
+
+    #[test]
+    fn call_stays_allowed_until_the_last_routes_with_it_expire() {
+        let name = |name: &str| HandlerName::parse(name).unwrap();
+        let send = FunctionPath::new(InterfaceName::parse("shop:email/email").unwrap(), "send");
+        let with_provider = |provider: &str, nodes: &[&str]| {
+            Arc::new(Routes {
+                interfaces: vec![InterfaceRoute {
+                    interface: send.interface.clone(),
+                    providers: vec![name(provider)],
+                }],
+                permissions: vec![Permission {
+                    caller: name("cart"),
+                    functions: vec![send.clone()],
+                }],
+                ..routes(nodes)
+            })
+        };
+        let to = |providers: &[&str]| {
+            let mut permissions = Permissions::default();
+            for provider in providers {
+                permissions.allow(&name("cart"), &name(provider), &send);
+            }
+            permissions
+        };
+        let home = NodeName::home();
+        let start = Instant::now();
+        let later = start + ACCESS_GRACE / 2;
+
+        let mut state = AccessControl::default();
+        state.replace_current(&with_provider("email", &["cart", "email"]), start);
+        state.replace_current(&with_provider("email", &["cart", "email", "post"]), start);
+        assert!(state.older.iter().all(|older| older.withdrawn.is_empty()));
+        assert_eq!(state.permissions(&home), to(&["email"]));
+
+        state.replace_current(&with_provider("post", &["cart", "email", "post"]), later);
+        state.prune(start + ACCESS_GRACE);
+        assert_eq!(state.permissions(&home), to(&["email", "post"]));
+        state.prune(later + ACCESS_GRACE);
+        assert_eq!(state.permissions(&home), to(&["post"]));
+
+        // The last calls of a removed caller may still run.
+        state.replace_current(&Arc::new(routes(&["post"])), later + ACCESS_GRACE);
+        assert_eq!(state.permissions(&home), to(&["post"]));
+        state.prune(later + 2 * ACCESS_GRACE);
+        assert_eq!(state.permissions(&home), to(&[]));
     }
 
     #[test]
@@ -423,7 +550,8 @@ mod tests {
         state.prepared = Some(Arc::clone(&moved));
         assert_eq!(state.permissions(&own), expected);
         state.prepared = None;
-        state.older.push_back((Instant::now(), moved));
+        let older = Replaced::new(Instant::now(), moved, &state.current);
+        state.older.push_back(older);
         assert_eq!(state.permissions(&own), expected);
     }
 }
