@@ -1,7 +1,7 @@
 //! `ProcessMonitor`: CPU time and memory of the nodes on this machine.
 //!
 //! Reading the memory (PSS) of a process takes milliseconds, and its resident size microseconds. So the memory is read
-//! again only if the resident size has changed, or if a node has started or ended, which changes the shares of all.
+//! again only if the resident size has changed, or if starts and ends of nodes have changed the shares of all.
 //! Otherwise a reading is used for [`AGE_MAX`], however often somebody asks.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,8 @@ use parking_lot::Mutex;
 
 /// Maximum age of a reading. Other programs can begin to share pages without any change of the resident size.
 const AGE_MAX: Duration = Duration::from_secs(30);
-/// Change of the resident size, in percent of the memory, above which the memory is read again.
+/// Change above which the memory is read again: of the resident size in percent of the memory, or of the number of
+/// processes in percent.
 const CHANGE_PERCENT_MAX: u64 = 3;
 
 /// The last readings of some processes.
@@ -37,9 +38,18 @@ struct MemoryReading {
     at: Instant,
     /// Resident size at that time.
     resident_bytes: u64,
+    /// Number of measured processes at that time.
+    processes: usize,
 }
 
 impl MemoryReading {
+    /// Returns true if the starts and ends that led to this number of processes have hardly changed the shares.
+    fn has_same_shares(&self, processes: usize) -> bool {
+        // With an equal number, at least one process was replaced.
+        let change = processes.abs_diff(self.processes).max(1);
+        change as u64 * 100 <= processes as u64 * CHANGE_PERCENT_MAX
+    }
+
     fn is_current(&self, resident_bytes: u64, now: Instant) -> bool {
         let change = resident_bytes.abs_diff(self.resident_bytes);
         now.duration_since(self.at) < AGE_MAX && change * 100 <= self.bytes * CHANGE_PERCENT_MAX
@@ -67,7 +77,9 @@ impl ProcessMonitor {
         let _measuring = self.measuring.lock();
         let mut known = self.by_pid.lock().clone();
         if !known.keys().eq(pids) {
-            known.clear();
+            known.retain(|pid, sizes| {
+                pids.contains(pid) && sizes.memory.is_some_and(|last| last.has_same_shares(pids.len()))
+            });
         }
 
         for &pid in pids {
@@ -77,6 +89,7 @@ impl ProcessMonitor {
                     bytes: read_memory(pid)?,
                     at: now,
                     resident_bytes: resident_bytes?,
+                    processes: pids.len(),
                 })
             };
             let last = known.get(&pid).and_then(|sizes| sizes.memory);
@@ -151,5 +164,10 @@ mod tests {
         assert_eq!(reads(&[1], 4, 5_040), 1, "a node has ended");
         assert_eq!(reads(&[1], 33, 5_040), 0);
         assert_eq!(reads(&[1], 34, 5_040), 1, "the reading is old");
+
+        let many = |count: u32| Vec::from_iter(1..=count);
+        assert_eq!(reads(&many(50), 35, 5_040), 50);
+        assert_eq!(reads(&many(51), 36, 5_040), 1, "the shares hardly change");
+        assert_eq!(reads(&many(52), 37, 5_040), 51, "starts add up");
     }
 }
