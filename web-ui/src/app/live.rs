@@ -207,6 +207,10 @@ impl Live {
         });
     }
 
+    pub fn is_on_kubernetes(self) -> Memo<bool> {
+        Memo::new(move |_| self.status.is_some_and(|status| status.is_on_kubernetes))
+    }
+
     /// Reads a handler, if it exists.
     pub fn handler<T>(self, name: &HandlerName, read: impl FnOnce(&Handler) -> T) -> Option<T> {
         self.handlers

@@ -5,14 +5,12 @@ use leptos::prelude::*;
 
 use super::{badges, prose};
 use crate::app::live::live;
-use crate::app::optional::OptionalSignal;
 use crate::{app_address, deployment, headlines};
 
 /// Returns the steps, each with its code to copy.
 pub fn list(steps: &[NextStep]) -> AnyView {
     let origin = window().location().origin().unwrap_or_default();
-    let live = live();
-    let is_on_kubernetes = Memo::new(move |_| live.status.is_some_and(|status| status.is_on_kubernetes));
+    let is_on_kubernetes = live().is_on_kubernetes();
     let has_steps = !steps.is_empty();
     let steps = steps.to_vec();
     let items = move || {

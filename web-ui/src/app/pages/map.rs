@@ -345,7 +345,7 @@ fn app_link(live: Live) -> AnyView {
             public.map_or_else(|| format!("http://{}/", status.ingress), |url| format!("{url}/"))
         })
     });
-    let is_on_kubernetes = Memo::new(move |_| live.status.is_some_and(|status| status.is_on_kubernetes));
+    let is_on_kubernetes = live.is_on_kubernetes();
     (move || {
         let address = address.get().filter(|_| serves.get())?;
         if is_on_kubernetes.get() {

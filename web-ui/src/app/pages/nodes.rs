@@ -142,11 +142,14 @@ fn card(live: Live, name: NodeName) -> AnyView {
     };
     let fact = move |name: &'static str, cell: fn(&Node) -> String| badges::fact(name, text(cell));
     let is_home = name == NodeName::home();
-    let actions = (!is_home).then(|| actions(&name, handlers));
+    let is_on_kubernetes = live.is_on_kubernetes();
+    let ended = name.clone();
+    // Only Kubernetes ends a pod.
+    let actions = move || (!is_home && !is_on_kubernetes.get()).then(|| actions(&ended, handlers));
     view! {
         <section class="card node-card" data-node=name.to_string() data-row="" tabindex="0" aria-label=format!("Node {name}")>
             <div class="card-head"><h2>{name.to_string()}</h2>{state}</div>
-            <div class="node-serves">{move || serves(is_home, &handlers.get())}</div>
+            <div class="node-serves">{move || serves(is_home, is_on_kubernetes.get(), &handlers.get())}</div>
             {move || node.and_then(last_error)}
             <div class="node-charts">
                 {chart(live, &name, 0, "CPU", cpu)}
@@ -251,12 +254,12 @@ fn certificate_text(node: &Node) -> String {
 }
 
 /// Returns the handlers of a node. The home node can have none, but runs other services.
-fn serves(is_home: bool, handlers: &[HandlerName]) -> AnyView {
+fn serves(is_home: bool, is_on_kubernetes: bool, handlers: &[HandlerName]) -> AnyView {
     if handlers.is_empty() {
-        let text = if is_home {
-            "runs ingress, queues, state and this UI"
-        } else {
-            "serves no handler now"
+        let text = match (is_home, is_on_kubernetes) {
+            (true, false) => "runs ingress, queues, state and this UI",
+            (true, true) => "runs queues, state and this UI",
+            (false, _) => "serves no handler now",
         };
         return view! { <span class="faint small">{text}</span> }.into_any();
     }

@@ -1,9 +1,10 @@
 //! Buttons that restart, stop, start and delete the handler.
 
-use cleave_protocol::HandlerName;
 use cleave_protocol::api::dependents::Withdrawal;
 use cleave_protocol::api::endpoints;
 use cleave_protocol::api::handlers::HandlerAction;
+use cleave_protocol::api::placement::PlacementStatus;
+use cleave_protocol::{HandlerName, NodeName};
 use leptos::prelude::*;
 
 use crate::app::api;
@@ -11,6 +12,7 @@ use crate::app::components::confirm::{self, Proposal};
 use crate::app::components::prose;
 use crate::app::live::live;
 use crate::app::navigation::navigation;
+use crate::app::optional::OptionalSignal;
 use crate::deployment::withdrawal_question;
 use crate::route::Route;
 
@@ -24,17 +26,31 @@ pub fn buttons(name: &HandlerName) -> AnyView {
         });
         is_stopped.flatten()
     });
+    let can_restart = can_restart(name);
     let name = name.clone();
     (move || {
         is_stopped.get().map(|is_stopped| {
             if is_stopped {
                 start_button(&name)
             } else {
-                view! { {restart(&name)} {stop(&name)} }.into_any()
+                view! { {can_restart.get().then(|| restart(&name))} {stop(&name)} }.into_any()
             }
         })
     })
     .into_any()
+}
+
+/// Only Kubernetes restarts a handler that runs in a pod.
+fn can_restart(name: &HandlerName) -> Memo<bool> {
+    let (live, name) = (live(), name.clone());
+    let is_on_kubernetes = live.is_on_kubernetes();
+    Memo::new(move |_| {
+        let is_on_home = |placement: &PlacementStatus| {
+            let place = placement.handlers.get(&name);
+            place.is_some_and(|place| place.nodes == [NodeName::home()])
+        };
+        !is_on_kubernetes.get() || live.placement.is_some_and(is_on_home)
+    })
 }
 
 pub fn start_button(name: &HandlerName) -> AnyView {

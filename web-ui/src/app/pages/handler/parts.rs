@@ -45,7 +45,7 @@ pub fn card(name: &HandlerName) -> AnyView {
             .with(|list| ComposedFile::of(&name.get_value(), list.items()))
     });
     let card = move |file: ComposedFile| {
-        view! { <section class="card" aria-label="Parts"><h2>"Parts"</h2>{body(&name.get_value(), &file)}</section> }
+        view! { <section class="card file-parts" aria-label="Parts"><h2>"Parts"</h2>{body(&name.get_value(), &file)}</section> }
     };
     (move || file.get().map(card)).into_any()
 }
