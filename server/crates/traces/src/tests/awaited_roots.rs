@@ -46,7 +46,7 @@ async fn trace_is_listed_in_its_place_when_its_root_arrives() {
         .store(vec![span(1, 1, None), span(2, 2, Some(1)), span(3, 1, None)])
         .await;
     assert_listed(&harness, &[3, 1]).await;
-    assert_eq!(harness.get(2).await.orphans, 1);
+    assert_eq!(harness.get(2).await.summary.missing, 1);
 
     harness.store(vec![span(2, 1, None)]).await;
     assert_listed(&harness, &[3, 2, 1]).await;
