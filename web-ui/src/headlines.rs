@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cleave_protocol::api::edges::Edge;
 use cleave_protocol::api::handlers::{Handler, HandlerState};
 use cleave_protocol::api::nodes::{Node, NodeState};
-use cleave_protocol::api::placement::{Mode, PlacementStatus};
+use cleave_protocol::api::placement::{HandlerPlace, Mode, PlacementStatus};
 use cleave_protocol::{ErrorCounts, HandlerName, Outcome, Transport};
 
 use crate::format;
@@ -255,11 +255,7 @@ pub fn placement_status(status: &PlacementStatus, nodes: &[Node]) -> String {
             format::plural(nodes.len() as u64, "node", "nodes")
         );
     }
-    let there = status
-        .handlers
-        .values()
-        .filter(|place| place.is_converged())
-        .count();
+    let there = ready_handlers(status);
     let starting = nodes
         .iter()
         .filter(|node| node.state == NodeState::Starting)
@@ -284,20 +280,28 @@ pub fn map_title(status: &PlacementStatus) -> String {
         return NO_HANDLERS.to_owned();
     }
     let count = format::plural(status.handlers.len() as u64, "handler", "handlers");
-    if status.settled && status.actual.mode == Mode::Groups {
-        format!("{count} in custom groups")
-    } else if status.settled {
-        format!("{count} {}", status.actual.mode.as_str())
-    } else if is_switching(status) {
+    if is_switching(status) {
         format!("{count}, switching to “{}”", status.desired.mode.as_str())
-    } else {
+    } else if !status.settled && ready_handlers(status) < status.handlers.len() {
         format!("{count}, waiting for nodes")
+    } else if status.actual.mode == Mode::Groups {
+        format!("{count} in custom groups")
+    } else {
+        format!("{count} {}", status.actual.mode.as_str())
     }
+}
+
+/// Returns the number of handlers that are in their new places. Without a switch, any that answers counts, even while one
+/// of its replicas is replaced.
+pub fn ready_handlers(status: &PlacementStatus) -> usize {
+    let answers = |place: &HandlerPlace| matches!(place.state.as_str(), "serving" | "moving" | "degraded");
+    let is_ready = |place: &&HandlerPlace| place.is_converged() || (!is_switching(status) && answers(place));
+    status.handlers.values().filter(is_ready).count()
 }
 
 /// Returns false if the placement is applied, although its nodes may restart or be replaced.
 fn is_switching(status: &PlacementStatus) -> bool {
-    status.actual_generation != status.generation
+    !status.settled && status.actual_generation != status.generation
 }
 
 /// Capitalizes the first word and ends the text with one full stop.

@@ -3,7 +3,7 @@
 use super::*;
 
 use cleave_protocol::api::handlers::{HandlerStats, MissingImport};
-use cleave_protocol::api::placement::{HandlerPlace, Placement};
+use cleave_protocol::api::placement::Placement;
 use cleave_protocol::{InterfaceName, NodeName};
 
 pub(crate) fn handler(name: &str, state: HandlerState) -> Handler {
@@ -257,7 +257,11 @@ fn all_is_well_only_when_every_handler_serves() {
 
 #[test]
 fn only_a_placement_that_is_not_applied_is_a_switch() {
-    let place = HandlerPlace::stopped(vec![NodeName::home()]);
+    let cart = HandlerName::parse("cart").unwrap();
+    let place = |state: &str| HandlerPlace {
+        state: state.to_owned(),
+        ..HandlerPlace::stopped(vec![NodeName::home()])
+    };
     let mut status = PlacementStatus {
         generation: 2,
         actual_generation: 1,
@@ -266,15 +270,22 @@ fn only_a_placement_that_is_not_applied_is_a_switch() {
         settled: false,
         after_tour: None,
         file: Placement::default(),
-        handlers: [(HandlerName::parse("cart").unwrap(), place)].into(),
+        handlers: [(cart.clone(), place("degraded"))].into(),
         notes: Vec::new(),
         without_machine: Vec::new(),
         error: None,
     };
     assert_eq!(map_title(&status), "1 handler, switching to “together”");
-    assert!(placement_status(&status, &[]).starts_with("Switching to “together”: "));
+    assert_eq!(
+        placement_status(&status, &[]),
+        "Switching to “together”: 0 of 1 handler ready"
+    );
 
     status.actual_generation = 2;
+    assert_eq!(map_title(&status), "1 handler together");
+    assert_eq!(placement_status(&status, &[]), "1 of 1 handler ready");
+
+    status.handlers.insert(cart, place("starting"));
     assert_eq!(map_title(&status), "1 handler, waiting for nodes");
-    assert!(!placement_status(&status, &[]).contains("Switching"));
+    assert_eq!(placement_status(&status, &[]), "0 of 1 handler ready");
 }

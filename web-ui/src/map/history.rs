@@ -179,18 +179,27 @@ pub fn curve(totals: &[f64], most: f64) -> String {
 }
 
 /// Returns the snapshots with another mode than before, or in which a handler has moved. The others only add or remove
-/// handlers.
+/// handlers, or replace nodes.
 pub fn placement_changes(history: &History) -> impl Iterator<Item = &PlacementSnapshot> {
     let pairs = history.places.iter().zip(history.places.iter().skip(1));
     pairs.filter_map(|(before, after)| {
-        let mut handlers = after.handlers.iter();
-        let has_moved = handlers.any(|(name, node)| {
-            let is_move =
-                |old: &NodeName| old != node && old.as_str() != UNPLACED && node.as_str() != UNPLACED;
-            before.handlers.get(name).is_some_and(is_move)
-        });
-        (has_moved || before.placement != after.placement).then_some(after)
+        (before.placement != after.placement || has_moved(before, after)).then_some(after)
     })
+}
+
+/// Returns true if a handler has left or joined others, or the home node. Pods that replace each other move nothing.
+fn has_moved(before: &PlacementSnapshot, after: &PlacementSnapshot) -> bool {
+    let ways: BTreeSet<(&NodeName, &NodeName)> = after
+        .handlers
+        .iter()
+        .filter_map(|(name, node)| Some((before.handlers.get(name)?, node)))
+        .filter(|(old, new)| old.as_str() != UNPLACED && new.as_str() != UNPLACED)
+        .collect();
+    let (old, new): (BTreeSet<&NodeName>, BTreeSet<&NodeName>) = ways.iter().copied().unzip();
+
+    let home = NodeName::home();
+    let is_regrouped = old.len() != ways.len() || new.len() != ways.len();
+    is_regrouped || ways.iter().any(|(old, new)| (**old == home) != (**new == home))
 }
 
 /// Describes a node event: `process payment died: exit code 137`.
@@ -304,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn deployment_is_no_change_of_the_placement() {
+    fn deployment_and_rollout_are_no_changes_of_the_placement() {
         let history = History {
             places: vec![
                 snapshot(0, "together", &[("cart", UNPLACED)]),
@@ -312,13 +321,15 @@ mod tests {
                 snapshot(2, "together", &[("cart", "home"), ("ad", "home")]),
                 snapshot(3, "groups", &[("cart", "home"), ("ad", "one")]),
                 snapshot(4, "groups", &[("cart", "one"), ("ad", "one")]),
-                snapshot(5, "groups", &[("cart", "one")]),
+                snapshot(5, "groups", &[("cart", "two"), ("ad", "two")]),
+                snapshot(6, "groups", &[("cart", "two")]),
+                snapshot(7, "groups", &[("cart", "home")]),
             ],
             ..History::default()
         };
 
         let times = Vec::from_iter(placement_changes(&history).map(|snapshot| snapshot.unix_ms));
-        assert_eq!(times, [3, 4]);
+        assert_eq!(times, [3, 4, 7]);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use leptos::prelude::*;
 use crate::app::api;
 use crate::app::components::confirm::{self, Proposal};
 use crate::app::components::prose;
+use crate::app::focus::{focus, focused};
 use crate::app::live::live;
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
@@ -29,6 +30,7 @@ pub fn buttons(name: &HandlerName) -> AnyView {
     let can_restart = can_restart(name);
     let name = name.clone();
     (move || {
+        keep_focus();
         is_stopped.get().map(|is_stopped| {
             if is_stopped {
                 start_button(&name)
@@ -38,6 +40,14 @@ pub fn buttons(name: &HandlerName) -> AnyView {
         })
     })
     .into_any()
+}
+
+/// Gives the focus to the button that replaces the focused one, if that is Start or Stop.
+fn keep_focus() {
+    const BUTTONS: &str = "[data-action=start], [data-action=stop]";
+    if focused().is_some_and(|element| element.matches(BUTTONS).unwrap_or(false)) {
+        request_animation_frame(|| _ = focus(BUTTONS));
+    }
 }
 
 /// Only Kubernetes restarts a handler that runs in a pod.

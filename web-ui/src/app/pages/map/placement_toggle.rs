@@ -173,11 +173,7 @@ fn progress(live: Live, settled: bool, requested: Option<Mode>) -> AnyView {
             return Some((text.join(" "), -1.0));
         }
         let all = placement.handlers.len().max(1) as f64;
-        let there = placement
-            .handlers
-            .values()
-            .filter(|place| place.is_converged())
-            .count() as f64;
+        let there = headlines::ready_handlers(placement) as f64;
         Some((headlines::placement_status(placement, &nodes), there / all))
     });
     let Some((text, part)) = text else {
