@@ -48,7 +48,10 @@ pub(crate) fn concerns(context: &Context, of_home: Vec<Concern>, listing: &Queue
     all.extend(machines.flat_map(about_machine));
     all.extend(of_home);
     all.extend(about_placement(&context.placement.status()));
-    all.extend(home.nodes().iter().filter_map(about_node));
+    let are_pods = context.placement.is_on_kubernetes();
+    let nodes = home.nodes().into_iter();
+    let nodes = nodes.filter(|node| !(are_pods && is_in_rollout(node.state, node.last_error.as_deref())));
+    all.extend(nodes.filter_map(|node| about_node(&node)));
     all.extend(home.handlers().iter().filter_map(Concern::about_handler));
     all.extend(about_public(&home.public_api()));
     all.extend(context.edges.snapshot().iter().filter_map(about_edge));
@@ -89,6 +92,11 @@ fn about_placement(placement: &PlacementStatus) -> Option<Concern> {
     };
     let text = format!("{state}; see `cleave place`");
     Some(Concern::new("placement", &placement.desired, text))
+}
+
+/// Returns true for a pod that comes or goes without having failed, as in each rollout.
+fn is_in_rollout(state: NodeState, last_error: Option<&str>) -> bool {
+    matches!(state, NodeState::Starting | NodeState::Draining) && last_error.is_none()
 }
 
 fn about_node(Node { name, state, .. }: &Node) -> Option<Concern> {

@@ -199,7 +199,9 @@ fn describe_entry(
         compiling: compiling.map(|progress| progress.snapshot()),
         stopped: entry.is_stopped,
         refused,
-        since_unix_ms: version.map(|version| version.since_unix_ms),
+        since_unix_ms: version
+            .filter(|_| !entry.is_stopped)
+            .map(|version| version.since_unix_ms),
         http: artifact.is_some_and(|artifact| artifact.http),
         exports: accepted
             .map(|accepted| describe::exports(name, &accepted.artifact, &accepted.docs, resolution))
