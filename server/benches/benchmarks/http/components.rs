@@ -4,8 +4,9 @@
 
 use std::path::Path;
 
-/// Variables with the folders of the built files.
-const RUST_FOLDER: &str = "CLEAVE_COMPONENTS";
+use crate::process::read_component;
+
+/// Variable with the folder of the built files of JavaScript and Python.
 const SCRIPTS_FOLDER: &str = "CLEAVE_BENCH_COMPONENTS";
 
 /// Provides `wasi:logging`, which `wasmtime serve` lacks, inside of the composed file.
@@ -101,8 +102,8 @@ impl Component {
 
     pub fn bytes(&self) -> Vec<u8> {
         match self.source {
-            Source::Rust(name) => read(RUST_FOLDER, &format!("guests/{name}.wasm")),
-            Source::Script(name) => read(SCRIPTS_FOLDER, &format!("{name}.wasm")),
+            Source::Rust(name) => read_component(&format!("guests/{name}")),
+            Source::Script(name) => read_script(name),
             Source::Composed => compose(),
         }
     }
@@ -170,18 +171,19 @@ pub const LANGUAGES: [Language; 3] = [
     },
 ];
 
-fn read(variable: &str, file: &str) -> Vec<u8> {
-    let folder = std::env::var_os(variable);
-    let folder = folder.unwrap_or_else(|| panic!("{variable} is not set: run `cargo xtask bench http`"));
+fn read_script(name: &str) -> Vec<u8> {
+    let folder = std::env::var_os(SCRIPTS_FOLDER);
+    let folder =
+        folder.unwrap_or_else(|| panic!("{SCRIPTS_FOLDER} is not set: run `cargo xtask bench http`"));
 
-    let path = Path::new(&folder).join(file);
+    let path = Path::new(&folder).join(format!("{name}.wasm"));
     std::fs::read(&path).unwrap_or_else(|error| panic!("cannot read `{}`: {error}", path.display()))
 }
 
 fn compose() -> Vec<u8> {
     let logger = wat::parse_str(LOGGER).expect("the logger is valid");
-    let booth = read(RUST_FOLDER, "examples/booth.wasm");
-    let office = read(RUST_FOLDER, "examples/office.wasm");
+    let booth = read_component("examples/booth");
+    let office = read_component("examples/office");
 
     let application =
         cleave_composition::plug(&booth, &[office.as_slice()]).expect("the booth calls the office");
