@@ -75,7 +75,7 @@ impl System for Linux {
     }
 
     /// glibc trims the end of a thread's heap only from a threshold, which it raises with each large block, up to 64 MiB.
-    /// Fixing that also fixes the size from which each block is a new mapping, so this gets its maximum.
+    /// Once that is set, glibc no longer raises the threshold for `mmap` either. So this sets both.
     fn limit_freed_memory(&self) {
         #[cfg(target_env = "gnu")]
         for (setting, bytes) in [
